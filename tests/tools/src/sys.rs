@@ -195,29 +195,35 @@ pub fn children(pid: u32) -> io::Result<Vec<u32>> {
 /// If `/proc` cannot be read; a process that is gone does not listen.
 pub fn listens(pid: u32, port: u16) -> io::Result<bool> {
     const LISTEN: &str = "0A";
-    let wanted = sockets(port, |state| state == LISTEN)?;
+    let wanted = sockets(port, |_, state| state == LISTEN)?;
     if wanted.is_empty() { Ok(false) } else { has_any(pid, &wanted) }
 }
 
-/// The process with a connection that begins at a port of 127.0.0.1.
+/// The process with a connection from one port of 127.0.0.1 to another. The first alone would not tell: the kernel gives
+/// the same port to connections that lead to different places.
 ///
 /// # Errors
 /// If `/proc` cannot be read.
-pub fn port_owner(port: u16) -> io::Result<Option<u32>> {
-    let wanted = sockets(port, |_| true)?;
+pub fn caller(from: u16, to: u16) -> io::Result<Option<u32>> {
+    let wanted = sockets(from, |remote, _| remote == loopback(to))?;
     let pids = fs::read_dir("/proc")?.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     // Those of others cannot be looked into, and are not asked for.
     let mut owners = pids.filter(|pid| has_any(*pid, &wanted).unwrap_or(false));
     Ok(owners.next())
 }
 
-/// Names of the sockets at a port of 127.0.0.1, as links in `/proc` have them.
-fn sockets(port: u16, is_wanted: impl Fn(&str) -> bool) -> io::Result<Vec<String>> {
-    let local = format!("0100007F:{port:04X}");
+/// A port of 127.0.0.1, as `/proc/net/tcp` writes it.
+fn loopback(port: u16) -> String {
+    format!("0100007F:{port:04X}")
+}
+
+/// Names of the sockets at a port of 127.0.0.1, as links in `/proc` have them. They are wanted by their other end and state.
+fn sockets(port: u16, is_wanted: impl Fn(&str, &str) -> bool) -> io::Result<Vec<String>> {
+    let local = loopback(port);
     let sockets = fs::read_to_string("/proc/net/tcp")?;
     let fields = sockets.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let wanted = fields
-        .filter(|fields| fields.get(1) == Some(&local.as_str()) && fields.get(3).is_some_and(|state| is_wanted(state)));
+        .filter(|fields| matches!(fields[..], [_, at, remote, state, ..] if at == local && is_wanted(remote, state)));
     Ok(wanted.filter_map(|fields| fields.get(9).map(|inode| format!("socket:[{inode}]"))).collect())
 }
 

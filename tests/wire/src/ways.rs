@@ -34,8 +34,8 @@ struct Known {
 
 /// The replica behind a connection, by the folders of all; spokes and operators are none.
 fn caller_of(connection: &TcpStream, dirs: &BTreeMap<usize, String>) -> Option<usize> {
-    let port = connection.peer_addr().ok()?.port();
-    let pid = sys::port_owner(port).ok()??;
+    let (from, to) = (connection.peer_addr().ok()?.port(), connection.local_addr().ok()?.port());
+    let pid = sys::caller(from, to).ok()??;
     let words = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?;
     dirs.iter().find(|(_, dir)| words.split('\0').any(|word| word == *dir)).map(|(replica, _)| *replica)
 }
