@@ -11,6 +11,7 @@ pub mod raw;
 pub mod replicas;
 pub mod spoke;
 pub mod up;
+pub mod watcher;
 pub mod ways;
 
 use std::time::{Duration, Instant};

@@ -9,6 +9,7 @@ mod steer;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use hub_raft::Leader;
 use proto_model::limits;
 use proto_wire::LEADERLESS;
 use proto_wire::control::control_server::Control;
@@ -53,18 +54,14 @@ impl Service {
         // Who has seen nothing yet shall see what others were answered before.
         let (min_applied_index, is_old) = match min_applied_index {
             0 => self.hub.replicas.leader_index().await.map_or((0, true), |index| (index, false)),
-            seen => (seen, false),
+            seen => (seen, *self.hub.replicas.leader().borrow() == Leader::Unknown),
         };
         let state = self.state_at(min_applied_index).await?;
         let hub = Arc::clone(&self.hub);
         // Guards list objects, which reads bodies.
         let answer = spawn_blocking(move || answer(&hub, &state)).await;
         let answer = answer.map_err(|_| Status::internal("a defect of the hub; see its log"))??;
-        let mut response = Response::new(answer);
-        if is_old {
-            response.metadata_mut().insert(LEADERLESS, MetadataValue::from_static("true"));
-        }
-        Ok(response)
+        Ok(respond(answer, is_old))
     }
 
     async fn state_at(&self, min_applied_index: u64) -> Result<State, Status> {
@@ -79,6 +76,15 @@ impl Service {
             ))),
         }
     }
+}
+
+/// An answer that says where it may be old: the client asks the other replicas before it believes it.
+fn respond<T>(answer: T, is_old: bool) -> Response<T> {
+    let mut response = Response::new(answer);
+    if is_old {
+        response.metadata_mut().insert(LEADERLESS, MetadataValue::from_static("true"));
+    }
+    response
 }
 
 /// The operator that a request's certificate names.
@@ -133,10 +139,16 @@ impl Control for Service {
         let (out, answers) = mpsc::channel(1);
         let this = self.clone();
         tokio::spawn(async move {
-            this.keep_answering(request, &out).await;
+            tokio::select! {
+                () = this.keep_answering(request, &out) => {}
+                // Nothing would change here any more, and look like a quiet fleet. Whoever is gone needs no reason.
+                () = this.hub.replicas.clone().forsaken() => {
+                    let _ = out.send(Err(Status::unavailable("this replica is cut off from the leader; watch at another"))).await;
+                }
+            }
             drop(place);
         });
-        Ok(Response::new(ReceiverStream::new(answers)))
+        Ok(respond(ReceiverStream::new(answers), self.hub.replicas.leader_index().await.is_none()))
     }
 
     async fn explain(&self, request: Request<ExplainRequest>) -> Result<Response<ExplainResponse>, Status> {

@@ -90,10 +90,13 @@ impl Replicas {
         self.raft.leader()
     }
 
-    /// Whether the leader takes what spokes say here. It may be heard, and not hear.
-    #[must_use]
-    pub fn is_heard(&self) -> watch::Receiver<bool> {
-        self.is_heard.subscribe()
+    /// Resolves once this replica is of no use to a spoke or to whoever watches: for a while no leader was heard of, so that
+    /// what is decided does not reach it, or none has taken what its spokes say.
+    pub async fn forsaken(self) {
+        tokio::select! {
+            () = lasts(self.leader(), |leader| *leader == Leader::Unknown) => {}
+            () = lasts(self.is_heard.subscribe(), |is_heard| !is_heard) => {}
+        }
     }
 
     /// Whether this replica leads.
@@ -232,4 +235,15 @@ async fn within<T>(answer: impl Future<Output = Result<T, Status>>) -> Result<T,
     let limit = Duration::from_secs(limits::REPLICA_ANSWER_SECS_MAX);
     let late = |_| Err(Status::unavailable(format!("another replica did not answer within {} s", limit.as_secs())));
     timeout(limit, answer).await.unwrap_or_else(late)
+}
+
+/// Resolves once something has been so for a while.
+async fn lasts<T>(mut state: watch::Receiver<T>, is_so: impl Fn(&T) -> bool) {
+    let patience = Duration::from_secs(limits::LEADER_LOST_SECS);
+    // A log that is gone has stopped, and with it the hub.
+    while state.wait_for(&is_so).await.is_ok() {
+        if timeout(patience, state.wait_for(|now| !is_so(now))).await.is_err() {
+            return;
+        }
+    }
 }

@@ -8,13 +8,12 @@ use hub_core::command::Command;
 use hub_core::fleet::{Cluster, Fleet, SessionId};
 use hub_core::lead::is_news;
 use hub_core::session::{Item, News, Session, Target, told};
-use hub_raft::Leader;
 use prost::Message as _;
 use proto_model::delta::{Hello, Refusal, ToHub, ToSpoke};
 use proto_model::{Fence, Report, limits};
 use proto_wire::sync::{HubMessage, SpokeMessage};
 use proto_wire::{Encoded, Messages, to_hub, to_spoke};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
 use tracing::{debug, error, info, warn};
@@ -25,7 +24,6 @@ use crate::hub::{Hub, stopping};
 use crate::identity::authority::Request;
 use crate::identity::{Name, Peer};
 use crate::node;
-use crate::replicas::Replicas;
 
 type Out = mpsc::Sender<Result<HubMessage, Status>>;
 
@@ -222,7 +220,7 @@ impl<'a> Live<'a> {
         let mut stop = self.hub.stop.clone();
         let left = self.peer.not_after.duration_since(SystemTime::now()).unwrap_or_default();
         let mut expired = std::pin::pin!(tokio::time::sleep(left));
-        let mut forsaken = std::pin::pin!(forsaken(self.hub.replicas.clone()));
+        let mut forsaken = std::pin::pin!(self.hub.replicas.clone().forsaken());
         let again = Duration::from_secs(limits::NACK_RETRY_SECS);
         let mut again = tokio::time::interval_at(tokio::time::Instant::now() + again, again);
         loop {
@@ -446,24 +444,4 @@ fn found(part: Option<crate::bodies::Part>, digest: &proto_model::Digest) -> Res
         error!(%digest, "a body that is assigned or asked for is not in the store");
         End::Refused(Refusal::Retry)
     })
-}
-
-/// Resolves once this replica is of no use to a spoke: for a while no leader was heard of, so that what is decided does not
-/// reach it, or none has taken what its spokes say.
-async fn forsaken(replicas: Replicas) {
-    tokio::select! {
-        () = lasts(replicas.leader(), |leader| *leader == Leader::Unknown) => {}
-        () = lasts(replicas.is_heard(), |is_heard| !is_heard) => {}
-    }
-}
-
-/// Resolves once something has been so for a while.
-async fn lasts<T>(mut state: watch::Receiver<T>, is_so: impl Fn(&T) -> bool) {
-    let patience = Duration::from_secs(limits::LEADER_LOST_SECS);
-    // A log that is gone has stopped, and with it the hub.
-    while state.wait_for(&is_so).await.is_ok() {
-        if timeout(patience, state.wait_for(|now| !is_so(now))).await.is_err() {
-            return;
-        }
-    }
 }

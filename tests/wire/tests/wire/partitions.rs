@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use tests_tools::fleet::Where;
+use tests_tools::fleet::{Where, is_settled};
 use tests_tools::sys;
 use tests_wire::hub::{DECLARATIONS, config_map};
 use tests_wire::replicas::Replicas;
+use tests_wire::watcher::Watcher;
 
 fn hub() -> Result<Replicas> {
     let mut hub =
@@ -36,14 +37,18 @@ fn the_larger_part_goes_on_whoever_is_cut_off() -> Result<()> {
     let hub = hub()?;
     let leader = hub.leader()?;
     let mut written = Vec::new();
-    // The leader, and then somebody else.
-    for (round, alone) in [leader, leader % 3 + 1].into_iter().enumerate() {
+    let watcher = Watcher::start(&hub.fleet, "watcher", &["status", "--watch"])?;
+    watcher.shows("anything", |_| true)?;
+    // The leader, and then each of the others: the watcher is at one of them.
+    for (round, alone) in [leader, leader % 3 + 1, (leader + 1) % 3 + 1].into_iter().enumerate() {
         for other in (1..=3).filter(|other| *other != alone) {
             hub.frail()?.ways.cut(alone, other);
             hub.frail()?.ways.cut(other, alone);
         }
         written.push(format!("without {alone}, round {round}"));
-        goes_on(&hub, &written[round])?;
+        let commit = write(&hub, &written[round])?;
+        hub.fleet.wait_settled(&commit)?;
+        watcher.shows("the commit", |status| is_settled(status, &commit))?;
         hub.frail()?.ways.heal();
         hub.nothing_is_lost(&written, &["a", "b"], &[])?;
     }
