@@ -51,6 +51,9 @@ use crate::command::{GoalPart, HeadsPart, Pair, Quarantine, Token};
 pub const FORMAT: u8 = 1;
 /// The level of behaviour of [`Fleet::apply`] that this version supports.
 pub const LEVEL: u32 = 3;
+/// The level at which every log begins, whichever version reads it. It stays when [`LEVEL`] rises: a replica without a
+/// snapshot applies the log from its first entry, and must make of it what older ones made.
+const FIRST_LEVEL: u32 = 3;
 /// The level from which on there are rollouts.
 pub const ROLLOUT_LEVEL: u32 = 3;
 
@@ -314,7 +317,7 @@ impl Fleet {
     #[must_use]
     pub fn new(hub_id: impl Into<String>) -> Self {
         Self {
-            level: LEVEL,
+            level: FIRST_LEVEL,
             hub_id: hub_id.into(),
             epoch: 1,
             revision: 0,
