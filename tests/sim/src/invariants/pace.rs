@@ -136,7 +136,7 @@ fn allowed(
     let late: RoaringBitmap = rollout.late.keys().copied().collect();
     // Whom somebody left out takes no slot and no budget.
     let late = late - &rollout.skipped.0;
-    for (place, members) in places.iter().filter(|_| !is_hasty(rollout)) {
+    for (place, members) in &places {
         // Who matches no wave comes last, a quarter at a time.
         let wave = rollout.policy.waves.get(place.wave as usize);
         let slots = at_least_one(wave.map_or(Amount::Percent(25), |wave| wave.max_concurrent), members.len());
