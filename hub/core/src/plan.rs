@@ -6,6 +6,7 @@
 //! **Invariant:** what goes over from one bundle to another is never deleted and made anew: the bundle that loses it
 //! moves with the one that takes it over, in one entry, or after it, and never before.
 
+mod around;
 mod draft;
 mod handover;
 mod meanwhile;
@@ -27,7 +28,8 @@ use crate::rollout::Rollout;
 use draft::{Draft, is_news};
 use standing::Standing;
 
-pub use pace::{Around, Maintenance, can_go_back, maintenance, places};
+pub use around::{Around, Maintenance, maintenance};
+pub use pace::{can_go_back, places};
 pub use survey::Survey;
 
 /// What the planner proposes, from one revision of Fleet.
@@ -168,11 +170,11 @@ fn pace(
 ) -> BTreeMap<String, u64> {
     let mut again = BTreeMap::new();
     for draft in drafts {
-        let Some(look) = pace::look(seen, draft) else { continue };
+        let Some((look, in_window)) = pace::look(seen, draft) else { continue };
         again.extend(look.again_at_millis.map(|at| (draft.name.to_owned(), at)));
         draft.meanwhile = meanwhile::meanwhile(fleet, with, seen.0, draft, &look.start);
         (draft.start, draft.steps) = (Some(look.start), look.steps);
-        (draft.bounds, draft.in_window) = (look.bounds, pace::in_window(seen.0, draft));
+        (draft.bounds, draft.in_window) = (look.bounds, in_window);
     }
     again
 }

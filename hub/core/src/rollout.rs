@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 pub use look::{Bounds, Look, Sight, Stand, Wait, awaited, look, slots, stand, why};
 pub use notes::notes;
-pub use places::{Candidate, Place, Places, at_least_one, places, title};
+pub use places::{Candidate, Place, Places, Waves, at_least_one, by_wave, places, title};
 
 use crate::catalog::spec::{Approval, RolloutPolicySpec};
 use crate::command::{Bits, Seen};

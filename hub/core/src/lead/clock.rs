@@ -48,15 +48,14 @@ impl Waiting {
     /// somebody knows better.
     pub fn look_around(&mut self, fleet: &Fleet, mut heard: Heard, maintenance: Arc<Maintenance>, minute: Option<u64>) {
         heard.is_impaired &= fleet.clock_millis >= fleet.trusts_silence_until;
-        let now_millis = self.around.now_millis;
-        let before = std::mem::replace(&mut self.around, Around { heard, maintenance, minute, now_millis });
+        let next = self.around.next(heard, maintenance, minute);
+        let before = std::mem::replace(&mut self.around, next);
         let (then, now) = (&before.heard, &self.around.heard);
-        let is_other_time = before.minute != minute || before.maintenance != self.around.maintenance;
+        let is_other_time = !self.around.has_calendar_of(&before);
         let changed = (&then.away ^ &now.away) | (&then.silent ^ &now.silent) | (&then.unjoined ^ &now.unjoined);
         let concerns = |bundle: &Bundle| {
             let Some(rollout) = &bundle.rollout else { return false };
-            let has_windows = rollout.policy.waves.iter().any(|wave| wave.windows.is_some());
-            is_other_time && has_windows
+            is_other_time && self.around.has_turned(&before, &rollout.policy)
                 || then.is_impaired != now.is_impaired
                 // One that nobody wants it in any more may still be known as silent, or not to have let go, or may fall silent
                 // because it did.
@@ -86,10 +85,7 @@ impl Waiting {
         }
         let now = fleet.clock_millis + clock.passed();
         self.around.now_millis = now;
-        let (due, later): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            std::mem::take(&mut clock.again_at).into_iter().partition(|(_, at)| *at <= now);
-        self.dirty.extend(due.into_keys());
-        clock.again_at = later;
+        self.dirty.extend(clock.again_at.extract_if(.., |_, at| *at <= now).map(|(name, _)| name));
         let quiet = runs(fleet).then(|| clock.quiet_millis().max(1));
         clock.again_at.values().min().map(|at| at - now).into_iter().chain(quiet).min()
     }

@@ -12,7 +12,7 @@ use crate::catalog::Guard;
 use crate::check::Loss;
 use crate::command::{Bits, BundleMoves};
 use crate::fleet::{Bundle, Fleet};
-use crate::rollout::{Bounds, State, Step};
+use crate::rollout::{Bounds, Place, State, Step};
 
 /// How a bundle that has its turn in a cluster takes another one along. Two that wait for each other would wait for ever.
 #[derive(Clone, Copy, Debug)]
@@ -101,10 +101,12 @@ impl<'a> Draft<'a> {
         let goes_on = state.is_none_or(|state| matches!(state, State::Running | State::Done)) && !stops;
         let is_open = self.open.contains(cluster) && !self.held.contains(cluster) && !self.late.contains(cluster);
         let Bounds { asked, shut, later, is_impaired } = &self.bounds;
-        let is_closed = asked.contains(cluster) || shut.contains(cluster) && !pull.in_window;
+        let own = self.members.places().iter().find(|(_, members)| members.contains(cluster));
+        let is_in = |places: &[Place]| own.is_some_and(|(own, _)| places.contains(own));
+        let is_closed = is_in(asked) || shut.contains(cluster) && !pull.in_window;
         // Nobody need agree to what a bundle has no more: that goes when whoever takes it over does.
         let is_closed = is_closed && self.bundle.goal.contains_key(&cluster);
-        let is_early = later.contains(cluster) && !pull.has_waves;
+        let is_early = is_in(later) && !pull.has_waves;
         let may = goes_on && !is_impaired && is_open && !self.stays.contains(cluster) && !is_closed && !is_early;
         if may && let Some(start) = &mut self.start {
             start.insert(cluster);

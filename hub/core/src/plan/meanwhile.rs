@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_model::{Digest, Permit, limits};
 use roaring::RoaringBitmap;
 
+use super::around::Around;
 use super::draft::Draft;
-use super::pace::Around;
 use crate::catalog::Guard;
 use crate::check::{self, Facts};
 use crate::command::{Bits, Pair};

@@ -19,7 +19,7 @@ use super::standing::{Standing, put};
 use crate::catalog::spec::RolloutPolicySpec;
 use crate::check::{Facts, Losses};
 use crate::fleet::{Bundle, Fleet};
-use crate::rollout::Places;
+use crate::rollout::{Places, Waves, by_wave};
 
 /// What is known of the clusters of all bundles that were planned.
 #[derive(Debug, Default)]
@@ -60,6 +60,7 @@ struct Placed {
     clusters: RoaringBitmap,
     aside: RoaringBitmap,
     places: Arc<Places>,
+    waves: Waves,
 }
 
 impl Survey {
@@ -167,12 +168,17 @@ impl Members {
             return;
         }
         let places = Arc::new(place(fleet, &clusters, policy, &aside));
-        self.placed = Placed { policy: Some(policy.clone()), labels, clusters, aside, places };
+        self.placed = Placed { policy: Some(policy.clone()), labels, clusters, aside, waves: by_wave(&places), places };
     }
 
     /// The clusters of each place of its rollout.
     pub(super) fn places(&self) -> &Places {
         &self.placed.places
+    }
+
+    /// The same by waves.
+    pub(super) fn waves(&self) -> &Waves {
+        &self.placed.waves
     }
 }
 

@@ -61,12 +61,12 @@ pub struct Look {
 /// Clusters that are not to get the goal now, by the reason.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Bounds {
-    /// Somebody is still to agree to it.
-    pub asked: RoaringBitmap,
+    /// Those of these places: somebody is still to agree to it.
+    pub asked: Vec<Place>,
     /// Their window is closed.
     pub shut: RoaringBitmap,
-    /// Their wave comes later.
-    pub later: RoaringBitmap,
+    /// Those of these places, which come later.
+    pub later: Vec<Place>,
     /// Whether nothing begins anywhere, since silence may be the hub's own fault.
     pub is_impaired: bool,
 }
@@ -315,12 +315,12 @@ impl<'a> Turn<'a> {
         let (rollout, sight) = (self.rollout, self.sight);
         let shut = if rollout.is_hasty() { RoaringBitmap::new() } else { sight.shut.clone() };
         let mut bounds = Bounds { shut, is_impaired: sight.is_impaired, ..Bounds::default() };
-        for (place, members) in sight.places.iter().filter(|(place, _)| !rollout.has_passed(place)) {
+        for place in sight.places.keys().filter(|place| !rollout.has_passed(place)) {
             if rollout.is_asked() || rollout.waits_for_word(place) {
-                bounds.asked |= members;
+                bounds.asked.push(place.clone());
             }
             if rollout.at.as_ref() != Some(place) {
-                bounds.later |= members;
+                bounds.later.push(place.clone());
             }
         }
         bounds

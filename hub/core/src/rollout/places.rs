@@ -35,6 +35,19 @@ pub struct Candidate<'a> {
 /// The clusters of each place that has any.
 pub type Places = BTreeMap<Place, RoaringBitmap>;
 
+/// The clusters of each wave that has any, by its place in the policy.
+pub type Waves = BTreeMap<u32, RoaringBitmap>;
+
+/// Takes the groups of each wave together.
+#[must_use]
+pub fn by_wave(places: &Places) -> Waves {
+    let mut waves = Waves::new();
+    for (place, members) in places {
+        *waves.entry(place.wave).or_default() |= members;
+    }
+    waves
+}
+
 /// Puts every cluster into the first wave that it matches.
 #[must_use]
 pub fn places(policy: &RolloutPolicySpec, clusters: &[Candidate<'_>]) -> Places {

@@ -51,7 +51,7 @@ impl<'a> Turns<'a> {
 
     /// The time on the wall, as near as it is known here.
     fn unix_millis(&self) -> u64 {
-        self.fleet.at_unix_millis.max(self.around.minute.unwrap_or_default() * 60_000)
+        self.fleet.at_unix_millis.max(self.around.minute().unwrap_or_default() * 60_000)
     }
 
     /// Why a rollout does not give a cluster its goal.
@@ -141,7 +141,7 @@ impl<'a> Turns<'a> {
     }
 
     fn closed(&self, gate: Gate) -> String {
-        match (gate, self.around.minute) {
+        match (gate, self.around.minute()) {
             (_, None) => {
                 "the clocks of the hub's replicas differ, and until they agree all windows count as closed".into()
             }

@@ -12,16 +12,17 @@ pub(super) struct Seen(Mutex<Option<(Around, Option<Instant>)>>);
 fn running((around, since): &(Around, Option<Instant>)) -> Around {
     let since = since.filter(|_| !around.heard.is_impaired);
     let passed = since.map_or(0, |since| u64::try_from(since.elapsed().as_millis()).unwrap_or_default());
-    Around { now_millis: around.now_millis + passed, ..around.clone() }
+    let mut around = around.clone();
+    around.now_millis += passed;
+    around
 }
 
 impl Seen {
     /// Keeps what the leader sees. Whether it is another than before, save for the time that went by.
     pub(super) fn see(&self, around: &Around) -> bool {
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_same = seen.as_ref().is_some_and(|(before, _)| {
-            (&before.heard, &before.maintenance, before.minute) == (&around.heard, &around.maintenance, around.minute)
-        });
+        let is_same =
+            seen.as_ref().is_some_and(|(before, _)| before.heard == around.heard && before.has_calendar_of(around));
         *seen = Some((around.clone(), Some(Instant::now())));
         !is_same
     }
