@@ -166,6 +166,14 @@ pub struct Hold {
     pub until_unix_millis: Option<u64>,
     /// Who wants it so.
     pub by: Option<String>,
+    /// Rollouts: the wave that the cluster is in, with its group.
+    pub wave: Option<String>,
+    /// Wave, failed: the wave that is under way, or in which too many failed.
+    pub behind: Option<String>,
+    /// Slot: how many clusters may be under way at a time.
+    pub slots: Option<u64>,
+    /// Dependency, owner: the other bundle, by its full name.
+    pub bundle: Option<String>,
     /// Guard: what would go, at most 50.
     pub objects: Vec<String>,
     /// Guard: how many would go.
@@ -348,6 +356,10 @@ impl From<wire::Hold> for Hold {
             since_unix_millis: number(hold.since_unix_millis),
             until_unix_millis: number(hold.until_unix_millis),
             by: text(hold.by),
+            wave: text(hold.wave),
+            behind: text(hold.behind),
+            slots: number(hold.slots),
+            bundle: text(hold.bundle),
             objects: hold.objects,
             objects_total: hold.objects_total,
         }

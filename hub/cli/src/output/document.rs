@@ -103,6 +103,14 @@ pub struct Hold {
     pub until: Option<String>,
     /// Who wants it so; null: nobody in particular.
     pub by: Option<String>,
+    /// Rollouts: the wave that the cluster is in, with its group; else null.
+    pub wave: Option<String>,
+    /// Wave, failed: the wave that is under way, or in which too many failed; else null.
+    pub behind: Option<String>,
+    /// Slot: how many clusters may be under way at a time; else null.
+    pub slots: Option<u64>,
+    /// Dependency, owner: the other bundle, by its full name; else null.
+    pub bundle: Option<String>,
     /// For people, with what to do next.
     pub message: String,
     /// Guard: what would go, at most 50.
@@ -387,6 +395,10 @@ impl From<&view::Hold> for Hold {
             since: hold.since_unix_millis.and_then(rfc3339),
             until: hold.until_unix_millis.and_then(rfc3339),
             by: hold.by.clone(),
+            wave: hold.wave.clone(),
+            behind: hold.behind.clone(),
+            slots: hold.slots,
+            bundle: hold.bundle.clone(),
             message: hold.message.clone(),
             objects: hold.objects.clone(),
             objects_total: hold.objects_total,

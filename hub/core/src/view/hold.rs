@@ -23,6 +23,14 @@ pub struct Hold {
     pub until_unix_millis: Option<u64>,
     /// Who wants it so.
     pub by: Option<String>,
+    /// Rollouts: the wave that the cluster is in, with its group.
+    pub wave: Option<String>,
+    /// Wave, failed: the wave that is under way, or in which too many failed.
+    pub behind: Option<String>,
+    /// Slot: how many clusters may be under way at a time.
+    pub slots: Option<u64>,
+    /// Dependency, owner: the other bundle, by its full name.
+    pub bundle: Option<String>,
     /// Guard: the objects that would go, at most [`OBJECTS_SHOWN`].
     pub objects: Vec<String>,
     /// Guard: how many would go.
@@ -122,6 +130,10 @@ pub(super) fn hold(kind: HoldKind, since: Option<u64>, message: impl Into<String
         since_unix_millis: since,
         until_unix_millis: None,
         by: None,
+        wave: None,
+        behind: None,
+        slots: None,
+        bundle: None,
         objects: Vec::new(),
         objects_total: 0,
     }
@@ -261,14 +273,21 @@ pub(super) fn of_state(place: &Place<'_>, view: &BundleView) -> Option<Hold> {
 }
 
 /// How a spoke begins to say that an object is not the bundle's.
-const OWNED: [&str; 2] = ["exists, not ours", "belongs to bundle "];
+const OWNED: [&str; 2] = ["exists, not ours", BELONGS];
+const BELONGS: &str = "belongs to bundle ";
+
+/// The bundle that a spoke says is in the way.
+fn other_bundle(problem: &ObjectProblem) -> Option<String> {
+    let rest = ["waits for bundle ", BELONGS].iter().find_map(|words| problem.message.strip_prefix(words))?;
+    rest.split([' ', ',', ';', ':']).next().map(str::to_owned)
+}
 
 fn of_report(view: &BundleView) -> Option<Hold> {
     let report = view.report.as_ref()?;
     let first = report.problems.first()?;
     let since = Some(report.since_unix_millis);
     if report.sync == Sync::Waiting && first.object.is_none() {
-        return Some(hold(HoldKind::Dependency, since, first.message.clone()));
+        return Some(Hold { bundle: other_bundle(first), ..hold(HoldKind::Dependency, since, first.message.clone()) });
     }
     let foreign = report.sync == Sync::Failed && report.health != Health::Healthy;
     let is_owned = |problem: &&ObjectProblem| OWNED.iter().any(|words| problem.message.starts_with(words));
@@ -283,7 +302,10 @@ fn of_report(view: &BundleView) -> Option<Hold> {
         1 => " (and another object)".to_owned(),
         more => format!(" (and {more} more objects)"),
     };
-    Some(hold(HoldKind::Owner, since, format!("{object}{}{more}", first.message)))
+    Some(Hold {
+        bundle: other_bundle(first),
+        ..hold(HoldKind::Owner, since, format!("{object}{}{more}", first.message))
+    })
 }
 
 /// Objects go over to another bundle, which must be there first.
@@ -306,7 +328,7 @@ fn of_successor(fleet: &Fleet, memory: &impl Memory, turns: &Turns<'_>, place: &
          anew; {}",
         turns.why_not(memory, place, successor)
     );
-    Some(hold(HoldKind::Owner, None, message))
+    Some(Hold { bundle: Some(successor.clone()), ..hold(HoldKind::Owner, None, message) })
 }
 
 /// Objects come from another bundle, which does not let them go yet.
@@ -332,7 +354,7 @@ fn of_predecessor(
         "objects come over from bundle {giver}, which does not change there yet; {}",
         turns.why_not(memory, place, giver)
     );
-    Some(hold(HoldKind::Owner, None, message))
+    Some(Hold { bundle: Some(giver.clone()), ..hold(HoldKind::Owner, None, message) })
 }
 
 fn of_guard(fleet: &Fleet, memory: &impl Memory, place: &Place<'_>, since: u64) -> Hold {

@@ -1,7 +1,7 @@
 //! Where clusters stand in the rollouts of their bundles, in words.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use proto_model::{Digest, time};
@@ -21,14 +21,14 @@ pub(super) struct Turns<'a> {
     around: Around,
     places: RefCell<BTreeMap<String, Rc<Places>>>,
     shut: RefCell<BTreeMap<String, Rc<RoaringBitmap>>>,
-    crossed: RefCell<BTreeMap<(String, String), bool>>,
+    awaited: RefCell<BTreeMap<String, Vec<&'a str>>>,
 }
 
 impl<'a> Turns<'a> {
     pub(super) fn new(fleet: &'a Fleet, mut around: Around) -> Self {
         // A replica that has just started was not told yet what time it is.
         around.now_millis = around.now_millis.max(fleet.clock_millis);
-        Self { fleet, around, places: RefCell::default(), shut: RefCell::default(), crossed: RefCell::default() }
+        Self { fleet, around, places: RefCell::default(), shut: RefCell::default(), awaited: RefCell::default() }
     }
 
     /// What the leader sees beside the log.
@@ -82,21 +82,27 @@ impl<'a> Turns<'a> {
             // What somebody took the others back to may want variables that this cluster has no value for any more.
             return place.bundle.pinned.as_ref().map(|pinned| held_back(place.full, pinned));
         };
-        if wait == Wait::Window {
-            let at = places.iter().find(|(_, members)| members.contains(cluster));
-            let wave = at.and_then(|(place, _)| rollout.policy.waves.get(place.wave as usize));
-            let gate = self.around.gate_of(wave, cluster);
-            let until_unix_millis = if let Gate::Shut(opens) = gate { opens } else { None };
-            return Some(Hold { until_unix_millis, ..hold(HoldKind::Window, None, self.closed(gate)) });
+        let own = places.iter().find(|(_, members)| members.contains(cluster)).map(|(own, _)| own);
+        let (policy, now_millis) = (&rollout.policy, self.around.now_millis);
+        let (kind, message) = words(place.full, rollout, &wait, now_millis);
+        let mut hold = Hold { wave: own.map(|own| title(policy, own)), ..hold(kind, None, message) };
+        match wait {
+            Wait::Window => {
+                let gate = self.around.gate_of(own.and_then(|own| policy.waves.get(own.wave as usize)), cluster);
+                hold.until_unix_millis = if let Gate::Shut(opens) = gate { opens } else { None };
+                hold.message = self.closed(gate);
+            }
+            Wait::Wave { at, soaks_until_millis, .. } => {
+                hold.behind = at.map(|at| title(policy, &at));
+                hold.until_unix_millis =
+                    soaks_until_millis.map(|until| self.unix_millis() + until.saturating_sub(now_millis));
+            }
+            Wait::Failed(at) => hold.behind = Some(title(policy, &at)),
+            Wait::Slot { slots } => hold.slots = Some(slots),
+            Wait::Paused(said) | Wait::Aborted(said) => hold.by = Some(said.who),
+            Wait::Approval { .. } | Wait::Offline | Wait::Skipped | Wait::Impaired => {}
         }
-        let (kind, message) = words(place.full, rollout, &wait, self.around.now_millis);
-        let (soaks_until, by) = match &wait {
-            Wait::Wave { soaks_until_millis, .. } => (*soaks_until_millis, None),
-            Wait::Paused(said) | Wait::Aborted(said) => (None, Some(said.who.clone())),
-            _ => (None, None),
-        };
-        let until = soaks_until.map(|until| self.unix_millis() + until.saturating_sub(self.around.now_millis));
-        Some(Hold { until_unix_millis: until, by, ..hold(kind, None, message) })
+        Some(hold)
     }
 
     /// What to do about another bundle for which one waits in a cluster.
@@ -118,26 +124,37 @@ impl<'a> Turns<'a> {
         (comes_later && rollout.waits_for_word(place)).then_some(place.wave)
     }
 
-    /// Whether the wave under way of another bundle waits for a later wave of this one, which needs a word as well: nobody
-    /// would be asked for either before its turn, and neither turn would come.
+    /// Whether another bundle waits for a later wave of this one, itself or through further ones, each of which needs a word:
+    /// nobody would be asked for any before its turn, and no turn would come.
     fn is_crossed(&self, memory: &impl Memory, name: &str, other: &str) -> bool {
-        let pair = (name.to_owned(), other.to_owned());
-        if let Some(known) = self.crossed.borrow().get(&pair) {
-            return *known;
+        let (mut open, mut seen) = (vec![other], BTreeSet::from([other]));
+        while let Some(waiting) = open.pop() {
+            let awaited = self.awaited(memory, waiting);
+            if awaited.contains(&name) {
+                return true;
+            }
+            open.extend(awaited.into_iter().filter(|next| seen.insert(next)));
         }
+        false
+    }
+
+    /// The bundles for whose later waves, which need a word, the wave under way of a bundle waits.
+    fn awaited(&self, memory: &impl Memory, name: &str) -> Vec<&'a str> {
+        let Some(waiting) = self.fleet.bundles.get(name) else { return Vec::new() };
         let find = || {
-            let (one, two) = (self.fleet.bundles.get(name)?, self.fleet.bundles.get(other)?);
-            let members = two.rollout.as_deref().filter(|rollout| rollout.under_way() == 0)?.members.0.iter();
-            let waits: Vec<u32> =
-                members.filter(|at| !two.has_goal(*at) && self.unasked(name, *at).is_some()).collect();
+            let stands = waiting.rollout.iter().filter(|rollout| rollout.under_way() == 0);
+            let off: Vec<u32> =
+                stands.flat_map(|rollout| &rollout.members.0).filter(|at| !waiting.has_goal(*at)).collect();
             let mut losses = Losses::new(self.fleet, memory);
-            let gives = losses.of(name, one, waits.iter().copied()).values().any(|loss| loss.waits.contains(other));
-            let takes = losses.of(other, two, waits).values().any(|loss| loss.waits.contains(name));
-            Some(gives || takes)
+            let awaited = self.fleet.bundles.iter().filter(|(other, bundle)| {
+                let waits: Vec<u32> = off.iter().copied().filter(|at| self.unasked(other, *at).is_some()).collect();
+                let takes =
+                    losses.of(other, bundle, waits.iter().copied()).values().any(|loss| loss.waits.contains(name));
+                takes || losses.of(name, waiting, waits).values().any(|loss| loss.waits.contains(*other))
+            });
+            awaited.map(|(other, _)| other.as_str()).collect()
         };
-        let found = find().unwrap_or(false);
-        self.crossed.borrow_mut().insert(pair, found);
-        found
+        self.awaited.borrow_mut().entry(name.to_owned()).or_insert_with(find).clone()
     }
 
     fn closed(&self, gate: Gate) -> String {

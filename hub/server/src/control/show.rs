@@ -185,6 +185,10 @@ fn hold(hold: Hold) -> wire::Hold {
         objects_total: hold.objects_total,
         until_unix_millis: hold.until_unix_millis.unwrap_or_default(),
         by: hold.by.unwrap_or_default(),
+        wave: hold.wave.unwrap_or_default(),
+        behind: hold.behind.unwrap_or_default(),
+        slots: hold.slots.unwrap_or_default(),
+        bundle: hold.bundle.unwrap_or_default(),
     }
 }
 

@@ -2,10 +2,11 @@
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Where, wait_for};
+use tests_tools::fleet::{Where, bundle, wait_for};
 use tests_wire::hub::{Hub, config_map};
+use tests_wire::watcher::Watcher;
 
-use super::policies::{rollout, wait};
+use super::policies::{SERVER, rollout, wait};
 
 /// One cluster first, and then, once somebody agrees, region by region. Nobody waits for the soak.
 const DECLARATIONS: &str = "apiVersion: drover.dev/v1alpha1
@@ -54,14 +55,54 @@ fn wait_asked(hub: &Hub, commit: &str) -> Result<()> {
     })
 }
 
-#[test]
-fn operators_steer_a_rollout_from_its_canary_to_its_way_back() -> Result<()> {
+/// A hub whose first commit, which is given too, waits for a word.
+fn start() -> Result<(Hub, String)> {
     let mut hub = Hub::start_with(&[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])?;
     for cluster in ["a", "b", "c"] {
         hub.fleet.join(cluster, Where::Memory)?;
     }
     let first = hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned();
     wait_asked(&hub, &first)?;
+    Ok((hub, first))
+}
+
+#[test]
+fn a_watch_follows_a_rollout_and_says_by_its_exit_code_how_it_ended() -> Result<()> {
+    let (hub, _) = start()?;
+    let watch = |name: &str| Watcher::start(&hub.fleet, name, &["rollout", "watch", "web"]);
+    let mut first = watch("first")?;
+    first.shows("a wave that waits for a word", |one| one["waves"][1]["state"] == "approval")?;
+    say(&hub, &["rollout", "approve"])?;
+    first.shows("a soak that runs", |one| {
+        one["waves"][1]["soaks_secs"].as_u64().is_some_and(|secs| (1..598).contains(&secs))
+    })?;
+    say(&hub, &["rollout", "pause"])?;
+    first.shows("the pause", |one| one["state"] == "paused")?;
+    say(&hub, &["rollout", "resume"])?;
+    say(&hub, &["rollout", "expedite"])?;
+    ensure!(first.exit_code()? == Some(0));
+    first.shows("the end", |one| one["state"] == "done" && one["well"] == 3)?;
+
+    wait_asked(&hub, &commit(&hub, "two")?)?;
+    let mut second = watch("second")?;
+    second.shows("the next rollout", |one| one["state"] == "running")?;
+    say(&hub, &["rollout", "abort"])?;
+    ensure!(second.exit_code()? == Some(1));
+    second.shows("the abort", |one| one["state"] == "aborted")?;
+
+    let invalid = hub.commit("web/server.yaml", &SERVER.replace("${size|json}", "many"))?;
+    wait_for("the third rollout", || Ok(rollout(&hub, "web")?["commit"] == invalid.as_str()))?;
+    let mut third = watch("third")?;
+    ensure!(third.exit_code()? == Some(1));
+    third.shows("who failed", |one| one["state"] == "failed" && one["waves"][0]["troubles"][0]["cluster"] == "a")
+}
+
+#[test]
+fn operators_steer_a_rollout_from_its_canary_to_its_way_back() -> Result<()> {
+    let (hub, first) = start()?;
+    let status = hub.fleet.status()?;
+    let hold = &bundle(&status, "c", "main/web").context("c has no bundle")?["hold"];
+    ensure!(hold["kind"] == "wave" && hold["wave"] == "rest, us" && hold["behind"] == "rest, eu", "{hold}");
     say(&hub, &["rollout", "approve"])?;
     say(&hub, &["rollout", "expedite"])?;
     wait(&hub, "web", "done", 3)?;

@@ -30,6 +30,8 @@ fn whoever_waits_for_its_turn_says_what_for() {
     desk.publish("c2", Some("v2"));
     let enter = |wave| move |rollout: &mut Rollout| rollout.take(&Step::Enter(place(wave), Bits::default()), 0);
     assert_eq!(desk.waits(enter(0)), "wave ? its turn comes with regions; canary is under way");
+    let data = |desk: &Desk| desk.bundle().hold.map(|hold| (hold.wave, hold.behind, hold.slots)).unwrap();
+    assert_eq!(data(&desk), (Some("regions".into()), Some("canary".into()), None));
     let soaking = |rollout: &mut Rollout| {
         rollout.take(&Step::Enter(place(0), Bits([7].into())), 0);
         rollout.give(&[7].into(), 0);
@@ -44,6 +46,7 @@ fn whoever_waits_for_its_turn_says_what_for() {
         rollout.give(&[7].into(), 0);
     };
     assert_eq!(desk.waits(taken), "slot ? it waits for a slot: 1 at a time, and as many are under way");
+    assert_eq!(data(&desk), (Some("regions".into()), None, Some(1)));
     let by = || Said { who: "ann".into(), why: "it hurts".into() };
     let paused = |rollout: &mut Rollout| rollout.state = State::Paused(by());
     assert_eq!(desk.waits(paused), "paused ? the rollout was paused by ann: it hurts");
@@ -52,6 +55,7 @@ fn whoever_waits_for_its_turn_says_what_for() {
         failed.starts_with("failed ? too many clusters failed in canary; `drover rollout resume main/web`"),
         "{failed}"
     );
+    assert_eq!(data(&desk), (Some("regions".into()), Some("canary".into()), None));
     // What is wrong with the cluster itself comes first.
     desk.connect(false);
     assert!(desk.waits(enter(1)).starts_with("offline 7000 "), "{}", desk.hold());
