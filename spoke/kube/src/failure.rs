@@ -87,6 +87,19 @@ impl Error {
         matches!(self, Self::Refused(refusal) if refusal.is_missing_object(subject))
     }
 
+    /// Whether a webhook says no to dry-runs rather than to the object. Only its own words can tell: names, fields and flags of
+    /// programs (`--dry-run`) that it quotes from the object are none.
+    pub(crate) fn denies_dry_runs(&self, subject: &Subject) -> bool {
+        let Self::Refused(refusal) = self else { return false };
+        let denied = refusal.message().strip_prefix("admission webhook ");
+        let Some((_, said)) = denied.and_then(|rest| rest.split_once("denied the request")) else { return false };
+        let said = said.to_lowercase().replace("dry run", "dryrun");
+        let words = said.split(|letter: char| !letter.is_alphanumeric() && !"-_./".contains(letter));
+        let words = words.map(|word| word.trim_end_matches('.'));
+        let mut own = words.filter(|word| *word != subject.name && *word != subject.namespace);
+        own.any(|word| matches!(word.trim_end_matches('s'), "dryrun" | "dry-run"))
+    }
+
     /// Whether the server answered with this code.
     pub(crate) fn is_code(&self, code: u16) -> bool {
         matches!(self, Self::Refused(refusal) if refusal.code == code)
@@ -272,6 +285,25 @@ mod tests {
             (429, Json::Null, Reason::Throttled),
         ] {
             assert_eq!(of(code, status.clone()).reason, wanted, "{code} {status}");
+        }
+    }
+
+    #[test]
+    fn a_no_to_dry_runs_is_told_from_a_no_to_the_object() {
+        for (said, wanted) in [
+            ("dry runs are not supported", true),
+            ("cannot serve DryRun", true),
+            ("no side effects in a dry-run.", true),
+            ("replicas must be 2", false),
+            ("Deployment dry-run-report has no limits", false),
+            ("spec.dryRun must be false", false),
+            ("label example.com/dry-run is required", false),
+            ("argument --dry-run is forbidden", false),
+        ] {
+            let status =
+                json!({"message": format!("admission webhook \"dryrun.example.com\" denied the request: {said}")});
+            let error = Error::Refused(Refusal { code: 400, status, retry_after_secs: None });
+            assert_eq!(error.denies_dry_runs(&subject()), wanted, "{said}");
         }
     }
 

@@ -113,7 +113,10 @@ impl Inner {
             path.push_str("&dryRun=All");
         }
         let call = Call::with(Method::PATCH, path, APPLY, manifest);
-        let applied = api.call(call).await.map_err(|error| self.failed(error, &subject, &resource))?;
+        let applied = api.call(call).await.map_err(|error| match dry_run && error.denies_dry_runs(&subject) {
+            true => Failure { reason: Reason::Webhook, ..error.failure(&subject) },
+            false => self.failed(error, &subject, &resource),
+        })?;
         if is_definition(&identity.kind) {
             self.discovery.forget(manifest["spec"]["group"].as_str().unwrap_or_default());
         }
