@@ -170,6 +170,21 @@ impl Agent {
         }
     }
 
+    /// A custom kind of which no bundle has an object may be defined anew, with the other scope: it is asked about again.
+    pub(super) fn forget_unused_scopes(&mut self) {
+        let is_used = |kind: &Kind| {
+            let first = Identity { kind: kind.kind.clone(), namespace: String::new(), name: String::new() };
+            let has_one = |bundle: &super::Bundle| {
+                bundle.slots.range(&first..).next().is_some_and(|(one, _)| one.kind == kind.kind)
+            };
+            self.bundles.values().any(has_one) || !self.bundles_that_lack(kind).is_empty()
+        };
+        let custom = self.scopes.keys().filter(|kind| !health::is_built_in(&kind.kind.group));
+        for kind in custom.filter(|kind| !is_used(kind)).cloned().collect::<Vec<_>>() {
+            self.scopes.remove(&kind);
+        }
+    }
+
     /// Whether an answer about a kind is still to come.
     fn is_to_be_asked(&self, kind: &Kind) -> bool {
         !self.scopes.contains_key(kind) && !matches!(self.asked.get(kind), Some(Some(_)))

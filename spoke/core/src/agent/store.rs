@@ -346,6 +346,7 @@ impl Agent {
                 session.sent.remove(name);
             }
         }
+        self.forget_unused_scopes();
         self.note_dependencies(&change.set);
         self.contents.extend(change.fresh);
         let entries = &self.ledger.entries;
