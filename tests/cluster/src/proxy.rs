@@ -3,13 +3,13 @@
 //!
 //! It speaks plain HTTP to the spoke and TLS to the server, a connection a request.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufRead, BufReader, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -136,31 +136,8 @@ impl Proxy {
 
 impl Upstream {
     fn serve(&self, client: &Arc<TcpStream>) -> Result<()> {
-        let mut reader = BufReader::new(&**client);
-        let mut head = String::new();
-        let (mut length, mut first) = (0_usize, String::new());
-        loop {
-            let mut line = String::new();
-            if reader.read_line(&mut line)? == 0 {
-                return Ok(());
-            }
-            if line.trim().is_empty() {
-                break;
-            }
-            if first.is_empty() {
-                first.clone_from(&line);
-            }
-            let lower = line.to_ascii_lowercase();
-            if let Some(value) = lower.strip_prefix("content-length:") {
-                length = value.trim().parse()?;
-            }
-            if !lower.starts_with("connection:") {
-                head.push_str(&line);
-            }
-        }
-        let mut body = vec![0; length];
-        reader.read_exact(&mut body)?;
-        let mut words = first.split_whitespace().map(str::to_owned);
+        let (mut head, body) = read_request(BufReader::new(&**client))?;
+        let mut words = head.split_whitespace().map(str::to_owned);
         let seen =
             Seen { method: words.next().unwrap_or_default(), path: words.next().context("no path in a request")? };
         let verdict = (self.judge)(&seen);
@@ -203,6 +180,28 @@ impl Upstream {
         let name = ServerName::try_from("127.0.0.1").context("a name of TLS")?;
         Ok(StreamOwned::new(ClientConnection::new(self.tls.clone(), name)?, tcp))
     }
+}
+
+/// Reads a request of HTTP/1.1: its head, without `Connection` and the empty line, and its body.
+pub(crate) fn read_request(mut reader: impl BufRead) -> Result<(String, Vec<u8>)> {
+    let (mut head, mut length) = (String::new(), 0);
+    loop {
+        let mut line = String::new();
+        ensure!(reader.read_line(&mut line)? > 0, "the client hung up");
+        if line.trim().is_empty() {
+            break;
+        }
+        let lower = line.to_ascii_lowercase();
+        if let Some(value) = lower.strip_prefix("content-length:") {
+            length = value.trim().parse()?;
+        }
+        if !lower.starts_with("connection:") {
+            head.push_str(&line);
+        }
+    }
+    let mut body = vec![0; length];
+    reader.read_exact(&mut body)?;
+    Ok((head, body))
 }
 
 /// An answer with a Status, as an API server gives it.

@@ -239,7 +239,7 @@ pub fn kubeconfig_of(cluster: &Cluster, account: &str, to: &Path) -> Result<()> 
 /// # Errors
 /// kubectl fails.
 pub fn admin_config(cluster: &Cluster) -> Result<Json> {
-    let text = cluster.kubectl_text(["config", "view", "--raw", "-o", "json"], "")?;
+    let text = cluster.kubectl_text(["config", "view", "--raw", "--flatten", "-o", "json"], "")?;
     serde_json::from_str(&text).context("a kubeconfig that is no JSON")
 }
 

@@ -11,6 +11,7 @@ fn what_cannot_change_is_said_or_made_anew_where_asked() -> Result<()> {
     let site = Site::joined(Options::full("immutable"))?;
     a_service_s_cluster_ip(&site)?;
     a_stateful_set_s_claim_templates(&site)?;
+    a_role_binding_s_role(&site)?;
     a_job_s_template(&site)?;
     a_host_port_is_handed_over(&site)
 }
@@ -83,6 +84,26 @@ spec:
     site.settle("a larger claim, its pods kept")?;
     ensure!(uid(site, "statefulset", "db", "claims")? != before, "it was not made anew");
     ensure!(uid(site, "pod", "db-0", "claims")? == pod, "its pod went along");
+    Ok(())
+}
+
+/// Nobody has to ask for that.
+fn a_role_binding_s_role(site: &Site) -> Result<()> {
+    site.bundle("bound", "  namespace: bound\n")?;
+    for role in ["view", "edit"] {
+        let binding = |kind: &str| {
+            format!(
+                "apiVersion: rbac.authorization.k8s.io/v1\nkind: {kind}\nmetadata: {{name: team}}\nsubjects: [{{kind: Group, name: team}}]\n\
+                 roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {role}}}\n---\n"
+            )
+        };
+        let kinds = ["RoleBinding", "ClusterRoleBinding"];
+        site.write("bound/all.yaml", &kinds.map(binding).concat())?;
+        site.settle(role)?;
+        for kind in kinds {
+            ensure!(site.object(kind, "team", "bound")?["roleRef"]["name"] == role, "{kind}");
+        }
+    }
     Ok(())
 }
 

@@ -2,7 +2,8 @@
 //! did and before the answer came. Whatever the step, it converges once it runs again; nothing is left
 //! over, nothing is made twice.
 //!
-//! Every step is a run, once before its write and once after it; `DROVER_FROM` begins at a later one.
+//! Every step is a run, once before its write and once after it; `DROVER_FROM` begins at a later one. A first install has
+//! one object of each stage; `DROVER_OBJECTS=60` fills it up with ConfigMaps, each of which is two more runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -91,7 +92,7 @@ struct Run {
     uids: BTreeMap<String, String>,
 }
 
-const DEFINITION: &str = r#"
+pub(super) const DEFINITION: &str = r#"
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: widgets.example.com}
@@ -211,7 +212,9 @@ impl Run {
         let definition = DEFINITION.replace("example.com", &format!("{name}.example.com"));
         let widget = widget("one", 1).replace("example.com", &format!("{name}.example.com"));
         let namespace = format!("apiVersion: v1\nkind: Namespace\nmetadata: {{name: {name}}}\n---\n");
-        let rest = hook("before", "PreSync", 1) + &config_map("config", "1") + &deployment("web", 1);
+        let objects = number("DROVER_OBJECTS").unwrap_or(6);
+        let configs: String = (5..objects).map(|at| config_map(&format!("config{at}"), "1")).collect();
+        let rest = hook("before", "PreSync", 1) + &configs + &deployment("web", 1);
         self.site.bundle(name, &format!("  namespace: {name}\n"))?;
         self.site.write(&format!("{name}/all.yaml"), &(definition + &namespace + &widget + &rest))?;
         let sprung = self.go_through(Some(moment))?;
@@ -223,7 +226,7 @@ impl Run {
                 *made.entry(format!("{} {}", entry.resource, entry.name)).or_default() += 1;
             }
         }
-        ensure!(made.len() == 6 && made.values().all(|count| *count == 1), "killed at {sprung:?}: made {made:?}");
+        ensure!(made.len() == objects && made.values().all(|count| *count == 1), "killed at {sprung:?}: made {made:?}");
         Ok(sprung)
     }
 
@@ -319,10 +322,13 @@ impl Run {
     }
 }
 
+fn number(variable: &str) -> Option<usize> {
+    std::env::var(variable).ok()?.parse().ok()
+}
+
 /// Carries changes out, each killed at the next write, until there is none any more.
 fn each_step(arrives: bool, mut change: impl FnMut(Moment) -> Result<Option<String>>) -> Result<()> {
-    let from = std::env::var("DROVER_FROM").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
-    for write in from.. {
+    for write in number("DROVER_FROM").unwrap_or(1).. {
         let moment = Moment { write, arrives };
         let begun = std::time::Instant::now();
         let killed = change(moment).with_context(|| format!("{moment:?}"))?;

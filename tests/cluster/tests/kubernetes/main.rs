@@ -8,10 +8,12 @@
     reason = "a test fails by panicking, and a long one says how far it came"
 )]
 
+mod admission;
 mod adoption;
 mod alone;
 mod charts;
 mod claims;
+mod declared;
 mod earlier;
 mod faults;
 mod getting_started;

@@ -1,16 +1,12 @@
 //! In which order a real API server gets what a bundle wants, and loses it again; and what waits for
 //! another bundle.
 
-use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context as _, Result, ensure};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ServerConfig, ServerConnection, Stream};
-use tests_cluster::conformance::World;
+use serde_json::json;
+use tests_cluster::callee;
 use tests_cluster::site::{Site, config_map};
 use tests_tools::audit::Entry;
 use tests_tools::{Options, fleet};
@@ -18,10 +14,12 @@ use tests_tools::{Options, fleet};
 /// One cluster serves all: each case has bundles of its own.
 #[test]
 fn what_comes_first_is_there_before_the_rest_and_goes_after_it() -> Result<()> {
-    let site = Site::joined(Options::full("order"))?;
+    let mut site = Site::joined(Options::full("order"))?;
     stages_come_in_order(&site)?;
     they_go_in_reverse_and_a_finalizer_is_waited_for(&site)?;
     a_bundle_waits_for_another(&site)?;
+    a_definition_must_be_established(&site)?;
+    helm_s_hooks_run_around_each_content_once(&mut site)?;
     an_api_service_must_be_available(&site)
 }
 
@@ -235,6 +233,8 @@ fn a_bundle_waits_for_another(site: &Site) -> Result<()> {
     dependants(site, "1")?;
     let commit = site.fleet.repo.commit("base is not Healthy yet")?;
     ["installed", "healthy", "current"].into_iter().try_for_each(waits)?;
+    let hold = &site.wait_sync("main/healthy", "Waiting")?["hold"];
+    ensure!(hold["kind"] == "dependency" && hold["bundle"] == "main/base", "{hold}");
     ensure_values(site, ["", "", ""])?;
     uncordon(site)?;
     site.fleet.wait_settled(&commit)?;
@@ -271,55 +271,101 @@ fn a_bundle_waits_for_another(site: &Site) -> Result<()> {
     ensure_values(site, ["3", "3", "3"])
 }
 
-/// An API server of one more group, which has no kinds: it answers 503 until it is told to be ready.
-struct Aggregated {
-    port: u16,
-    is_ready: Arc<AtomicBool>,
-}
-
-impl Aggregated {
-    /// It shows the certificate of the cluster's own API server, since nobody checks it.
-    fn start(site: &Site) -> Result<Self> {
-        World::install_provider();
-        let chain =
-            CertificateDer::pem_file_iter(site.cluster.dir().join("apiserver.crt"))?.collect::<Result<_, _>>()?;
-        let key = PrivateKeyDer::from_pem_file(site.cluster.dir().join("apiserver.key"))?;
-        let tls = Arc::new(ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key)?);
-        let listener = TcpListener::bind("127.0.0.1:0").context("no free port")?;
-        let (port, is_ready) = (listener.local_addr()?.port(), Arc::<AtomicBool>::default());
-        let ready = is_ready.clone();
-        std::thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                // Whoever hangs up asks again.
-                drop(answer(stream, tls.clone(), ready.load(Ordering::Relaxed)));
-            }
-        });
-        Ok(Self { port, is_ready })
-    }
-}
-
-fn answer(mut tcp: TcpStream, tls: Arc<ServerConfig>, is_ready: bool) -> Result<()> {
-    tcp.set_read_timeout(Some(std::time::Duration::from_secs(1)))?;
-    let mut session = ServerConnection::new(tls)?;
-    let mut stream = Stream::new(&mut session, &mut tcp);
-    // A request of the API server's own fits in one read, and its words do not matter.
-    let _ = stream.read(&mut [0; 16 * 1024])?;
-    let status = if is_ready { "200 OK" } else { "503 Service Unavailable" };
-    let body = r#"{"kind":"APIResourceList","apiVersion":"v1","groupVersion":"more.example.com/v1","resources":[]}"#;
-    let length = body.len();
-    write!(
-        stream,
-        "HTTP/1.1 {status}\r\nContent-Type: application/json\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}"
-    )?;
-    session.send_close_notify();
-    session.write_tls(&mut tcp)?;
+/// Another definition has its short name, so that the API server does not establish it.
+fn a_definition_must_be_established(site: &Site) -> Result<()> {
+    let definition = |kind: &str| {
+        let named = super::killed::DEFINITION.replace("singular: widget", "shortNames: [gg]");
+        named.replace("Widget", kind).replace("widget", &kind.to_lowercase())
+    };
+    site.cluster.kubectl_text(["create", "-f", "-"], &definition("Gizmo"))?;
+    site.kubectl(&["wait", "--for=condition=Established", "crd/gizmos.example.com"])?;
+    let mark = site.cluster.audit()?.len();
+    site.bundle("defined", "  namespace: default\n")?;
+    let gadget = "apiVersion: example.com/v1\nkind: Gadget\nmetadata: {name: one}\n";
+    site.write("defined/all.yaml", &(definition("Gadget") + &config_map("after", "1") + gadget))?;
+    let commit = site.fleet.repo.commit("a definition whose short name is taken")?;
+    site.wait_explained("main/defined", &["gadgets.example.com", "is already in use"])?;
+    let coming = ["customresourcedefinitions gadgets.example.com", "configmaps after", "gadgets one"];
+    ensure!(done(site, mark, is_made)? == coming[..1], "{:?}", done(site, mark, is_made)?);
+    site.kubectl(&["delete", "crd", "gizmos.example.com"])?;
+    site.fleet.wait_settled(&commit).with_context(|| site.fleet.spoke_log(site.name()))?;
+    ensure!(done(site, mark, is_made)? == coming, "{:?}", done(site, mark, is_made)?);
     Ok(())
 }
 
-/// The API server itself finds out whether the other one answers.
+/// Hooks as charts have them, with names that would sort otherwise, around a workload that waits for a node of its version.
+fn hooked(version: u32) -> String {
+    let pod = "containers: [{name: run, image: registry.example/run}]";
+    let job = |(name, when, weight, goes)| {
+        format!(
+            "apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {name}
+  annotations:
+    helm.sh/hook: {when}-install,{when}-upgrade
+    helm.sh/hook-weight: '{weight}'
+    helm.sh/hook-delete-policy: {goes}
+spec: {{template: {{spec: {{restartPolicy: Never, {pod}}}}}}}
+---
+"
+        )
+    };
+    let hooks = [
+        ("announce", "post", 0, "hook-succeeded"),
+        ("migrate", "pre", 5, "before-hook-creation"),
+        ("save", "pre", -5, "hook-succeeded"),
+    ];
+    hooks.map(job).concat()
+        + &format!(
+            "apiVersion: apps/v1
+kind: Deployment
+metadata: {{name: web}}
+spec:
+  selector: {{matchLabels: {{app: web}}}}
+  template: {{metadata: {{labels: {{app: web}}}}, spec: {{nodeSelector: {{runs-{version}: web}}, {pod}}}}}
+"
+        )
+}
+
+fn helm_s_hooks_run_around_each_content_once(site: &mut Site) -> Result<()> {
+    let coming = ["jobs save", "jobs migrate", "deployments web", "jobs announce"];
+    let is_written = |one: &Entry| one.verb == "patch" && one.code < 300 && one.namespace == "hooked";
+    site.bundle("hooked", "  namespace: hooked\n")?;
+    for version in [1, 2] {
+        let mark = site.cluster.audit()?.len();
+        site.write("hooked/all.yaml", &hooked(version))?;
+        let commit = site.fleet.repo.commit("hooks around a workload")?;
+        fleet::wait_for("the workload to come", || Ok(done(site, mark, is_written)?.len() >= 3))?;
+        site.wait_explained("main/hooked", &["Deployment.apps hooked/web"])?;
+        ensure!(done(site, mark, is_written)? == coming[..3], "{:?}", done(site, mark, is_written)?);
+        site.kubectl(&["label", "node", "node-1", &format!("runs-{version}=web")])?;
+        site.fleet.wait_settled(&commit).with_context(|| site.fleet.spoke_log(site.name()))?;
+        let jobs = ["get", "jobs", "-n", "hooked", "-o", "name"];
+        fleet::wait_for("hooks to go that ask to", || Ok(site.kubectl(&jobs)?.trim() == "job.batch/migrate"))?;
+
+        // That those ran is known without them.
+        site.kill_spoke()?;
+        site.start_spoke()?;
+        // By its own account: the hub may still show what the process before it said.
+        fleet::wait_for("the new process to be done with it", || {
+            let said = String::from_utf8(site.spoke(&["status"])?.stdout)?;
+            Ok(said.lines().any(|line| line.split_whitespace().take(3).eq(["main/hooked", "Applied", "Healthy"])))
+        })?;
+        ensure!(done(site, mark, is_written)? == coming, "{:?}", done(site, mark, is_written)?);
+    }
+    Ok(())
+}
+
+/// The API server itself finds out whether the other one answers, which has one more group and no kinds.
 fn an_api_service_must_be_available(site: &Site) -> Result<()> {
-    let server = Aggregated::start(site)?;
-    let port = server.port;
+    let is_ready = Arc::<AtomicBool>::default();
+    let ready = is_ready.clone();
+    let port = callee::serve(&site.cluster, move |_| {
+        let group = "more.example.com/v1";
+        let kinds = json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": group, "resources": []});
+        (if ready.load(Ordering::Relaxed) { 200 } else { 503 }, kinds)
+    })?;
     let manifests = format!(
         r#"
 apiVersion: coordination.k8s.io/v1
@@ -348,7 +394,7 @@ spec: {{type: ExternalName, externalName: 127.0.0.1}}
     let commit = site.fleet.repo.commit("a server of one more group")?;
     site.wait_explained("main/aggregated", &["APIService.apiregistration.k8s.io v1.more.example.com", "503"])?;
     ensure!(site.get("lease", "after", "aggregated")?.is_none(), "it did not wait");
-    server.is_ready.store(true, Ordering::Relaxed);
+    is_ready.store(true, Ordering::Relaxed);
     // It asks ever more slowly, and at once when the Service changes.
     site.kubectl(&["annotate", "service", "more", "-n", "aggregated", "example.com/changed=yes"])?;
     site.fleet.wait_settled(&commit).with_context(|| site.fleet.spoke_log(site.name()))?;
