@@ -122,6 +122,7 @@ impl Fleet {
                 self.lost.remove(&pair);
             }
             bundle.count(number, run, one);
+            bundle.keep_instead(number);
             // It may have been the last one that was not known to be where it should.
             bundle.adopt_guard();
             // What was going over to another bundle when the hub was lost is known to nobody.
@@ -135,7 +136,8 @@ impl Fleet {
         }
         for name in &told.gone {
             let mut bundle = self.bundle_or_new(name);
-            bundle.begin_empty(number);
+            bundle.gone(number);
+            bundle.keep_instead(number);
             if bundle.next.is_some() {
                 // It may have been the last one that was to go back.
                 self.follow_up(&mut bundle);
@@ -193,13 +195,13 @@ impl Fleet {
 }
 
 impl Bundle {
-    /// Another cluster, which has nothing of the bundle, took the place of one. What had failed there and stayed, since there
-    /// was nothing to go back to, is not given to it.
-    fn begin_empty(&mut self, cluster: u32) {
-        self.gone(cluster);
+    /// A cluster has something else of the bundle than the hub thought, or nothing: another one may have taken its place. What
+    /// had failed there and was to stay, since there was nothing to go back to, is not given to it: it keeps what it has.
+    fn keep_instead(&mut self, cluster: u32) {
         let is_back = self.rollout.as_ref().is_some_and(|rollout| rollout.is_back) && self.pinned.is_none();
         if is_back && self.goal.get(&cluster).is_some_and(|pair| self.rejected_in.contains(&(cluster, *pair))) {
             self.goal.remove(&cluster);
+            self.goal.extend(self.assigned.get(&cluster).map(|pair| (cluster, *pair)));
         }
     }
 

@@ -395,14 +395,30 @@ fn emptied(cluster: &str) -> Recounted {
     Recounted { cluster: cluster.into(), session: 0, generation: 0, held: Vec::new(), gone, is_last: true }
 }
 
-#[test]
-fn a_new_cluster_under_an_old_name_is_not_given_what_failed_there() {
+/// The others went back from what failed, which is given too; `d` is to keep it.
+fn left_with_what_failed() -> (Paced, Pair) {
     let (mut paced, _) = Paced::new(r#"{"waves": [{"maxConcurrent": 9}], "onFailure": "rollback"}"#);
     paced.hub.declare(&["a", "b", "c", "d"]);
     let bad = paced.hub.world.variant("ConfigMap", &names(3));
     paced.publish_each("c2", &[(bad, &["a", "b", "c", "d"])]);
     paced.after(15);
     assert!(paced.rollout().is_back && paced.have(bad) == ["d"], "it had nothing before");
+    (paced, bad)
+}
+
+#[test]
+fn who_turns_out_to_have_something_else_than_what_failed_keeps_that() {
+    let (mut paced, _) = left_with_what_failed();
+    let other = paced.hub.world.variant("ConfigMap", &names(1));
+    let held = Counted { bundle: "main/web".into(), run: Some(other), permit: Permit::default(), objects: None };
+    paced.hub.waiting.push(Command::Recount(Recounted { held: vec![held], gone: Vec::new(), ..emptied("d") }));
+    paced.hub.run();
+    assert_eq!(paced.have(other), ["d"]);
+}
+
+#[test]
+fn a_new_cluster_under_an_old_name_is_not_given_what_failed_there() {
+    let (mut paced, bad) = left_with_what_failed();
     paced.hub.act(Deed::ReplaceCluster("d".into())).unwrap();
     let mut same = emptied("d");
     same.gone.clear();
