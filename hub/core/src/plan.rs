@@ -29,6 +29,7 @@ use draft::{Draft, is_news};
 use standing::Standing;
 
 pub use around::{Around, Maintenance, maintenance};
+pub(crate) use handover::tied;
 pub use pace::{can_go_back, places};
 pub use survey::Survey;
 

@@ -65,9 +65,9 @@ fn go_along_in(drafts: &mut [Draft<'_>], cluster: u32, ties: &[(usize, usize)]) 
 }
 
 /// All that hang together with one, and itself.
-fn tied(ties: &[(usize, usize)], one: usize) -> BTreeSet<usize> {
+pub(crate) fn tied<T: Copy + Ord>(ties: &[(T, T)], one: T) -> BTreeSet<T> {
     let mut all = BTreeSet::from([one]);
-    let is_open = |all: &BTreeSet<usize>, (one, two): &&(usize, usize)| all.contains(one) != all.contains(two);
+    let is_open = |all: &BTreeSet<T>, (one, two): &&(T, T)| all.contains(one) != all.contains(two);
     while let Some((one, two)) = ties.iter().find(|tie| is_open(&all, tie)) {
         all.extend([*one, *two]);
     }

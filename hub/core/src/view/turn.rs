@@ -1,6 +1,6 @@
 //! Where clusters stand in the rollouts of their bundles, in words.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -21,14 +21,22 @@ pub(super) struct Turns<'a> {
     around: Around,
     places: RefCell<BTreeMap<String, Rc<Places>>>,
     shut: RefCell<BTreeMap<String, Rc<RoaringBitmap>>>,
-    awaited: RefCell<BTreeMap<String, Vec<&'a str>>>,
+    awaited: RefCell<BTreeMap<String, BTreeSet<&'a str>>>,
+    ties: OnceCell<Ties<'a>>,
 }
 
 impl<'a> Turns<'a> {
     pub(super) fn new(fleet: &'a Fleet, mut around: Around) -> Self {
         // A replica that has just started was not told yet what time it is.
         around.now_millis = around.now_millis.max(fleet.clock_millis);
-        Self { fleet, around, places: RefCell::default(), shut: RefCell::default(), awaited: RefCell::default() }
+        Self {
+            fleet,
+            around,
+            places: RefCell::default(),
+            shut: RefCell::default(),
+            awaited: RefCell::default(),
+            ties: OnceCell::new(),
+        }
     }
 
     /// What the leader sees beside the log.
@@ -107,9 +115,11 @@ impl<'a> Turns<'a> {
 
     /// What to do about another bundle for which one waits in a cluster.
     pub(super) fn why_not(&self, memory: &impl Memory, place: &Place<'_>, other: &str) -> String {
-        let wave = self.unasked(other, place.known.number);
-        match wave.filter(|_| self.is_crossed(memory, place.full, other)) {
-            Some(wave) => format!("that needs somebody's word: `drover rollout approve {other} --wave {}`", wave + 1),
+        let mut missing = self.words_missing(memory, place.full, place.known.number).into_iter();
+        match missing.find(|(asked, _)| self.is_crossed(memory, place.full, asked)) {
+            Some((asked, wave)) => {
+                format!("that needs somebody's word: `drover rollout approve {asked} --wave {}`", wave + 1)
+            }
             None => format!("see why with `drover explain {} {other}`", place.cluster),
         }
     }
@@ -139,22 +149,24 @@ impl<'a> Turns<'a> {
     }
 
     /// The bundles for whose later waves, which need a word, the wave under way of a bundle waits.
-    fn awaited(&self, memory: &impl Memory, name: &str) -> Vec<&'a str> {
-        let Some(waiting) = self.fleet.bundles.get(name) else { return Vec::new() };
-        let find = || {
-            let stands = waiting.rollout.iter().filter(|rollout| rollout.under_way() == 0);
-            let off: Vec<u32> =
-                stands.flat_map(|rollout| &rollout.members.0).filter(|at| !waiting.has_goal(*at)).collect();
-            let mut losses = Losses::new(self.fleet, memory);
-            let awaited = self.fleet.bundles.iter().filter(|(other, bundle)| {
-                let waits: Vec<u32> = off.iter().copied().filter(|at| self.unasked(other, *at).is_some()).collect();
-                let takes =
-                    losses.of(other, bundle, waits.iter().copied()).values().any(|loss| loss.waits.contains(name));
-                takes || losses.of(name, waiting, waits).values().any(|loss| loss.waits.contains(*other))
-            });
-            awaited.map(|(other, _)| other.as_str()).collect()
-        };
+    fn awaited(&self, memory: &impl Memory, name: &str) -> BTreeSet<&'a str> {
+        let rollout = self.fleet.bundles.get(name).and_then(|bundle| bundle.rollout.as_ref());
+        let members = rollout.iter().filter(|rollout| rollout.under_way() == 0).flat_map(|rollout| &rollout.members.0);
+        let find = || members.flat_map(|at| self.words_missing(memory, name, at)).map(|(other, _)| other).collect();
         self.awaited.borrow_mut().entry(name.to_owned()).or_insert_with(find).clone()
+    }
+
+    /// Of the bundles with which one changes together in a cluster, those whose wave there comes later and needs a word.
+    fn words_missing(&self, memory: &impl Memory, name: &str, cluster: u32) -> Vec<(&'a str, u32)> {
+        let others = self.fleet.bundles.keys().filter(|other| *other != name);
+        let mut missing: Vec<_> =
+            others.filter_map(|other| Some((other.as_str(), self.unasked(other, cluster)?))).collect();
+        if !missing.is_empty() {
+            let ties = self.ties.get_or_init(|| ties(self.fleet, memory)).get(&cluster);
+            let together = plan::tied(ties.map(Vec::as_slice).unwrap_or_default(), name);
+            missing.retain(|(other, _)| together.contains(other));
+        }
+        missing
     }
 
     fn closed(&self, gate: Gate) -> String {
@@ -169,6 +181,22 @@ impl<'a> Turns<'a> {
             _ => "its maintenance window never opens".into(),
         }
     }
+}
+
+/// Which bundle hands objects to which one that is not there yet, by cluster.
+type Ties<'a> = BTreeMap<u32, Vec<(&'a str, &'a str)>>;
+
+fn ties<'a>(fleet: &'a Fleet, memory: &impl Memory) -> Ties<'a> {
+    let (mut losses, mut ties) = (Losses::new(fleet, memory), Ties::new());
+    for (giver, bundle) in fleet.bundles.iter().filter(|(_, bundle)| !bundle.is_at_goal()) {
+        let off = bundle.assigned.keys().copied().filter(|cluster| !bundle.has_goal(*cluster));
+        for (cluster, loss) in losses.of(giver, bundle, off) {
+            for (taker, _) in loss.waits.iter().filter_map(|taker| fleet.bundles.get_key_value(taker)) {
+                ties.entry(cluster).or_default().push((giver, taker));
+            }
+        }
+    }
+    ties
 }
 
 fn held_back(bundle: &str, (release, said_by): &(Digest, Said)) -> Hold {
