@@ -115,7 +115,7 @@ fn hook(name: &str, when: &str, round: usize) -> String {
     )
 }
 
-fn deployment(name: &str, round: usize) -> String {
+pub(super) fn deployment(name: &str, round: usize) -> String {
     format!(
         "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: {name}}}\nspec:\n  selector: {{matchLabels: {{app: {name}}}}}\n  template:\n    \
          metadata: {{labels: {{app: {name}}}, annotations: {{round: \"{round}\"}}}}\n    spec: {{containers: [{{name: run, image: registry.example/run}}]}}\n---\n"

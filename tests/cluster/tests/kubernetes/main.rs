@@ -31,6 +31,7 @@ mod rights;
 mod runs;
 mod scaling;
 mod server;
+mod soak;
 mod spokes;
 mod trouble;
 mod up;

@@ -10,6 +10,7 @@ mod disks;
 mod fences;
 mod git;
 mod handshake;
+mod holds;
 mod hooks;
 mod joining;
 mod messages;

@@ -83,7 +83,7 @@ fn what_fails_goes_back_and_is_not_tried_again_by_itself() -> Result<()> {
 }
 
 /// Since 1970.
-fn minutes() -> Result<u64> {
+pub(super) fn minutes() -> Result<u64> {
     Ok(SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_secs() / 60)
 }
 

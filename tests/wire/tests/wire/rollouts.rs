@@ -81,22 +81,43 @@ fn the_leader_dies_in_each_wave_and_each_waits_for_the_one_before() -> Result<()
 /// Long enough to be told from what two programs need to start.
 const NOBODY_LEADS: Duration = Duration::from_secs(15);
 
-/// How long the first wave is still to soak.
-fn soaks(hub: &Replicas) -> Option<Duration> {
-    let shown: Json =
-        serde_json::from_str(&hub.fleet.drover(&["rollout", "describe", "web", "-o", "json"]).ok()?).ok()?;
-    shown["waves"][0]["soaks_secs"].as_u64().filter(|secs| *secs > 0).map(Duration::from_secs)
+fn describe(hub: &Replicas) -> Option<Json> {
+    serde_json::from_str(&hub.fleet.drover(&["rollout", "describe", "web", "-o", "json"]).ok()?).ok()
 }
 
-/// While nobody leads, nobody sees how clusters do: that time proves nothing.
-#[test]
-fn a_soak_stands_still_while_nobody_leads() -> Result<()> {
+/// How long the first wave is still to soak.
+fn soaks(hub: &Replicas) -> Option<Duration> {
+    describe(hub)?["waves"][0]["soaks_secs"].as_u64().filter(|secs| *secs > 0).map(Duration::from_secs)
+}
+
+/// Three replicas, and a first wave that soaks for longer than a test takes.
+fn soaking() -> Result<Replicas> {
     let declarations = declarations().replace("soak: 10s", "soak: 10m");
     let mut hub = Replicas::start(3, &[("drover.yaml", &declarations), ("web/web.yaml", &config_map("web", "one"))])?;
     for cluster in WAVES[0] {
         hub.fleet.join(cluster, Where::Memory)?;
     }
     wait_for("the first wave to soak", || Ok(soaks(&hub).is_some()))?;
+    Ok(hub)
+}
+
+/// Whoever is not heard as a replica goes may have been served by that one.
+#[test]
+fn silence_beside_a_lost_replica_holds_rollouts_until_the_cluster_is_back() -> Result<()> {
+    let mut hub = soaking()?;
+    let is_impaired = |hub: &Replicas| describe(hub).and_then(|shown| shown["impaired"].as_bool());
+    wait_for("both to be well", || Ok(describe(&hub).is_some_and(|shown| shown["well"] == 2)))?;
+    hub.kill(hub.leader()? % 3 + 1);
+    hub.fleet.kill_spoke("a");
+    wait_for("the hub to doubt itself", || Ok(is_impaired(&hub) == Some(true)))?;
+    hub.fleet.start_spoke("a")?;
+    wait_for("the doubt to end", || Ok(is_impaired(&hub) == Some(false)))
+}
+
+/// While nobody leads, nobody sees how clusters do: that time proves nothing.
+#[test]
+fn a_soak_stands_still_while_nobody_leads() -> Result<()> {
+    let mut hub = soaking()?;
     let begun = Instant::now();
     let before = soaks(&hub).context("it soaks no longer")?;
     for number in [2, 3] {

@@ -35,13 +35,13 @@ kind: Cluster
 metadata: {name: c, labels: {region: us}}
 ";
 
-fn commit(hub: &Hub, value: &str) -> Result<String> {
+pub(super) fn commit(hub: &Hub, value: &str) -> Result<String> {
     hub.fleet.repo.write("web/web.yaml", &config_map("web", value))?;
     hub.fleet.repo.commit(value)
 }
 
 /// Says something about the rollout of `web`, and why.
-fn say(hub: &Hub, words: &[&str]) -> Result<String> {
+pub(super) fn say(hub: &Hub, words: &[&str]) -> Result<String> {
     hub.fleet.drover(&[words, &["web", "--reason", "a test"]].concat())
 }
 

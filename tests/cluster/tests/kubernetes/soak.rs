@@ -1,0 +1,36 @@
+//! A wave soaks by what real controllers say of a workload.
+
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value as Json;
+use tests_cluster::site::Site;
+use tests_tools::{Options, fleet};
+
+const SOAK_SECS: u64 = 3_600;
+
+#[test]
+fn a_workload_that_loses_its_pod_soaks_anew() -> Result<()> {
+    let site = Site::joined(Options::full("soak"))?;
+    let policy = format!("kind: RolloutPolicy\nmetadata: {{name: slow}}\nspec: {{waves: [{{soak: {SOAK_SECS}s}}]}}\n");
+    site.write("slow.drover.yaml", &format!("apiVersion: drover.dev/v1alpha1\n{policy}"))?;
+    site.bundle("web", "  namespace: shop\n  rollout: slow\n")?;
+    site.write("web/all.yaml", &super::killed::deployment("web", 1))?;
+    site.settle("a workload")?;
+    let soaked_secs = || -> Result<Option<u64>> {
+        let shown: Json = serde_json::from_str(&site.fleet.drover(&["rollout", "describe", "web", "-o", "json"])?)?;
+        let wave = &shown["waves"][0];
+        Ok(wave["soaks_secs"].as_u64().filter(|_| wave["state"] == "soaks").map(|left| SOAK_SECS.saturating_sub(left)))
+    };
+    fleet::wait_for("it to soak for a while", || Ok(soaked_secs()? >= Some(8)))?;
+
+    site.kubectl(&["cordon", "node-1"])?;
+    site.kubectl(&["delete", "pods", "--all", "-n", "shop", "--wait=false"])?;
+    fleet::wait_for("the soak to stop", || Ok(soaked_secs()?.is_none()))?;
+    let unwell = Instant::now();
+    site.kubectl(&["uncordon", "node-1"])?;
+    fleet::wait_for("it to soak again", || Ok(soaked_secs()?.is_some()))?;
+    let soaked = soaked_secs()?.context("it soaks no more")?;
+    ensure!(soaked <= unwell.elapsed().as_secs() + 2, "{soaked} s count, {:?} after it was not well", unwell.elapsed());
+    Ok(())
+}
