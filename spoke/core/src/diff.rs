@@ -8,7 +8,7 @@ use proto_model::wishes::Prune;
 
 use crate::health::{self, Assessment, Checks};
 use crate::inventory::Tracked;
-use crate::port::Live;
+use crate::port::{Live, OWNER_LABEL};
 
 /// What is known of a live object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,6 +43,8 @@ pub struct Seen {
     pub joint: bool,
     /// Whether its annotations ask that it stays.
     pub is_kept: bool,
+    /// Whether it lacks the label by which watches find it.
+    pub is_unlabelled: bool,
     /// How it is doing.
     pub assessment: Assessment,
 }
@@ -76,6 +78,7 @@ impl Seen {
             hands_off: live.hands_off,
             scaled: live.scaled,
             joint: live.joint,
+            is_unlabelled: live.object.as_ref().is_some_and(|one| one["metadata"]["labels"][OWNER_LABEL].is_null()),
             assessment,
         }
     }
@@ -160,6 +163,7 @@ mod tests {
             scaled: false,
             joint: false,
             is_kept: false,
+            is_unlabelled: false,
             assessment: Assessment::healthy(),
         }
     }

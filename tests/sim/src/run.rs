@@ -1,5 +1,7 @@
 //! One run: a rough time, then calm, rest, and the loss of the hub.
 
+use proto_model::limits;
+
 use crate::bug::Bug;
 use crate::counts::Counts;
 use crate::invariants::{Violation, hub_loss, liveness};
@@ -47,24 +49,36 @@ pub fn run(settings: Settings) -> Outcome {
     Outcome { violation: world.violation().cloned(), counts: world.counts().clone(), story: world.story() }
 }
 
+/// Whether everything settles before a time, with no invariant broken.
+fn settles(world: &mut World, deadline_millis: u64) -> bool {
+    while world.violation().is_none() {
+        let unsettled = liveness::unsettled(world);
+        if unsettled.is_empty() {
+            return true;
+        }
+        if world.now_millis() >= deadline_millis {
+            world.report("liveness", unsettled.join("\n  "));
+        }
+        world.run_until(world.now_millis() + LOOK_MILLIS);
+    }
+    false
+}
+
 fn drive(world: &mut World) {
     world.run_until(ROUGH_MILLIS);
     world.calm_down();
     let deadline = world.now_millis() + SETTLE_MILLIS;
     // People look at the fleet, and spokes come back, before anything can have settled.
     world.run_until(ROUGH_MILLIS + 60_000);
-    loop {
-        if world.violation().is_some() {
+    if !settles(world, deadline) {
+        return;
+    }
+    if world.has_unmarked() {
+        // No watch tells what became of such an object, only the next look at it.
+        world.run_until(world.now_millis() + limits::UNWATCHED_MILLIS);
+        if !settles(world, deadline + limits::UNWATCHED_MILLIS) {
             return;
         }
-        let unsettled = liveness::unsettled(world);
-        if unsettled.is_empty() {
-            break;
-        }
-        if world.now_millis() >= deadline {
-            return world.report("liveness", unsettled.join("\n  "));
-        }
-        world.run_until(world.now_millis() + LOOK_MILLIS);
     }
     // What is written late, such as what was learnt of objects, is written by then.
     world.run_until(world.now_millis() + 30_000);

@@ -1,11 +1,12 @@
-//! What no watch tells of is looked at now and then: what may not be watched since a right is missing, and what was
-//! left as somebody else made it, which does not bear our marks.
+//! What no watch tells of is looked at now and then: what may not be watched since a right is missing, and what does not
+//! bear our marks.
 
 use proto_model::{Health, Identity, limits};
 
 use super::Agent;
 use super::bundle::Bundle;
 use super::slot::Slot;
+use crate::diff::Sight;
 use crate::inventory::Former;
 use crate::port::Reason;
 
@@ -32,10 +33,15 @@ impl Agent {
     }
 }
 
-/// Whether it does not bear our marks, so that no watch tells of it: left as it was found, or to be taken over once
+/// Whether somebody took our label off it, and that was not put right: the bundle may only tell of drift.
+fn is_stripped(slot: &Slot) -> bool {
+    matches!(&slot.sight, Sight::Live(seen) if seen.is_unlabelled) && slot.tracked.former.is_none() && slot.is_applied()
+}
+
+/// Whether it does not bear our marks, so that no watch tells of it: left as it was found, stripped, or to be taken over once
 /// nobody asks any more that hands are kept off it.
 fn is_unmarked(slot: &Slot) -> bool {
-    slot.is_left || slot.is_hands_off() && slot.tracked.former == Some(Former::People)
+    slot.is_left || is_stripped(slot) || slot.is_hands_off() && slot.tracked.former == Some(Former::People)
 }
 
 fn sooner(one: Option<u64>, other: u64) -> Option<u64> {
@@ -51,8 +57,8 @@ fn look_again(slot: &mut Slot, now: u64) -> u64 {
         () if is_healthy || slot.is_hands_off() => limits::UNWATCHED_MILLIS,
         () => limits::UNWATCHED_MILLIS_MIN,
     };
-    // What was left was looked at just now.
-    let first = if slot.is_left { now + wait } else { now };
+    // What was left, or found stripped, was looked at just now.
+    let first = if slot.is_left || is_stripped(slot) { now + wait } else { now };
     let due = *slot.look_at.get_or_insert(first);
     if due > now {
         return due;

@@ -37,6 +37,12 @@ impl World {
         self.calm_hub();
     }
 
+    /// Whether somebody took the marks off any object.
+    #[must_use]
+    pub fn has_unmarked(&self) -> bool {
+        self.sites.values().any(|site| !site.unmarked.is_empty())
+    }
+
     /// From now on nothing may be written anywhere, or it may again.
     pub fn rest(&mut self, is_rest: bool) {
         let seen = if is_rest { Seen::Rest } else { Seen::RestOver };

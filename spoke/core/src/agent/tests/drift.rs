@@ -70,6 +70,22 @@ fn drift_is_only_said_where_the_bundle_asks_for_that() {
 }
 
 #[test]
+fn what_lost_its_label_and_is_not_put_right_is_still_looked_at() {
+    let mut world = World::new();
+    world.assign("main/web", Settings { drift: Drift::Report, ..Settings::default() }, &[config("a", "1")]);
+    let (identity, thing) = (world.find("a"), world.thing_mut("a"));
+    thing.manifest["metadata"]["labels"].take();
+    thing.managed.clear();
+    // That is the last that a watch tells of it.
+    let gone = Observation::Gone { identity, uid: thing.uid.clone() };
+    world.step(Event::Observed(gone));
+    assert_eq!(world.words("main/web"), "Applied Healthy drifted");
+    world.things.clear();
+    world.pass(limits::UNWATCHED_MILLIS);
+    assert!(world.words("main/web").contains("is missing"), "{}", world.words("main/web"));
+}
+
+#[test]
 fn a_fight_is_slowed_down_and_then_contested() {
     let mut world = web();
     for _ in 0..20 {
