@@ -6,6 +6,7 @@
 
 mod loss;
 mod losses;
+mod queued;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use proto_model::{Digest, Permit, Report, limits};
 
 pub use loss::{Identities, Loss};
 pub use losses::Losses;
+pub(crate) use queued::{Queued, differences};
 
 use crate::catalog::Guard;
 use crate::command::{BundleMoves, Pair};

@@ -92,7 +92,7 @@ fn drafts<'a, 'b>(
     let (mut drafts, mut lost) = (Vec::new(), Losses::new(fleet, facts));
     let (mut partial, mut seen) = (BTreeSet::new(), BTreeSet::new());
     let mut names: Vec<String> = dirty.into_iter().cloned().collect();
-    survey.follow(fleet);
+    survey.follow(fleet, facts);
     while let Some(name) = names.pop() {
         // An old goal would bring back what was left behind.
         let known = fleet.bundles.get_key_value(&name).filter(|(_, bundle)| !bundle.stale);
@@ -121,6 +121,11 @@ fn drafts<'a, 'b>(
         let mut asks = &survey.standing.undeclared | (&bundle.found.0 - &draft.members.wanted);
         asks &= &draft.open;
         draft.held.extend(asks.iter().filter(|cluster| !check::is_approved(bundle, *cluster)));
+        for (_, clusters) in survey.queued.awaited(fleet, facts, name, bundle) {
+            draft.late |= clusters & &draft.open;
+        }
+        // Nobody is asked to let go what is not going to be deleted.
+        draft.held -= &draft.late;
         drafts.push(draft);
     }
     // Whoever asked first, the plan is the same.

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use imbl::ordmap::DiffItem;
 use proto_model::variant::{Dependency, Until};
 use proto_model::{Digest, Health};
 use roaring::RoaringBitmap;
@@ -17,7 +16,7 @@ use roaring::RoaringBitmap;
 use super::pace::place;
 use super::standing::{Standing, put};
 use crate::catalog::spec::RolloutPolicySpec;
-use crate::check::{Facts, Losses};
+use crate::check::{Facts, Losses, Queued, differences};
 use crate::fleet::{Bundle, Fleet};
 use crate::rollout::{Places, Waves, by_wave};
 
@@ -25,6 +24,7 @@ use crate::rollout::{Places, Waves, by_wave};
 #[derive(Debug, Default)]
 pub struct Survey {
     pub(super) standing: Standing,
+    pub(super) queued: Queued,
     bundles: BTreeMap<String, Arc<Members>>,
     /// Whether what some pair gives a cluster was known from what spokes told alone.
     was_told: bool,
@@ -64,14 +64,16 @@ struct Placed {
 }
 
 impl Survey {
-    /// Takes in what changed of the clusters themselves, and forgets bundles that are gone.
-    pub(super) fn follow(&mut self, fleet: &Fleet) {
+    /// Takes in what changed of the clusters themselves and of goals that wait, and forgets bundles that are gone.
+    pub(super) fn follow(&mut self, fleet: &Fleet, facts: &impl Facts) {
         self.standing.follow(fleet);
         // That may be told anew at any time, or its body be found.
         let is_told = !fleet.lost.is_empty();
         if std::mem::replace(&mut self.was_told, is_told) || is_told {
             self.bundles.clear();
+            self.queued = Queued::default();
         }
+        self.queued.follow(fleet, facts);
         if self.bundles.len() > fleet.bundles.len() {
             self.bundles.retain(|name, _| fleet.bundles.contains_key(name));
         }
@@ -180,11 +182,4 @@ impl Members {
     pub(super) fn waves(&self) -> &Waves {
         &self.placed.waves
     }
-}
-
-/// The keys of what is not the same in two maps.
-fn differences(before: &OrdMap<u32, u32>, now: &OrdMap<u32, u32>) -> impl Iterator<Item = u32> {
-    before.diff(now).map(|change| match change {
-        DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. } => *key,
-    })
 }

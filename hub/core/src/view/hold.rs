@@ -308,11 +308,14 @@ fn of_report(view: &BundleView) -> Option<Hold> {
     })
 }
 
-/// Objects go over to another bundle, which must be there first.
+/// Objects go over to another bundle, which must be there first, or come from one whose newer goal waits.
 fn of_successor(fleet: &Fleet, memory: &impl Memory, turns: &Turns<'_>, place: &Place<'_>) -> Option<Hold> {
     let (bundle, number) = (place.bundle, place.known.number);
     if bundle.has_goal(number) || check::keeps(place.known, bundle) {
         return None;
+    }
+    if let Some(hold) = turns.behind_queued(memory, place) {
+        return Some(hold);
     }
     let loss = check::loss(fleet, (place.full, bundle), number, memory)?;
     let successor = loss.waits.first()?;

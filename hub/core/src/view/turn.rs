@@ -9,7 +9,7 @@ use roaring::RoaringBitmap;
 
 use super::hold::{Hold, HoldKind, hold};
 use super::{BundleView, Memory, Place};
-use crate::check::Losses;
+use crate::check::{Losses, Queued};
 use crate::fleet::{Bundle, Fleet};
 use crate::plan::{self, Around};
 use crate::rollout::{self, Places, Rollout, Said, Sight, Wait, title};
@@ -23,6 +23,8 @@ pub(super) struct Turns<'a> {
     shut: RefCell<BTreeMap<String, Rc<RoaringBitmap>>>,
     awaited: RefCell<BTreeMap<String, BTreeSet<&'a str>>>,
     ties: OnceCell<Ties<'a>>,
+    queued: RefCell<Option<Queued>>,
+    behind: RefCell<BTreeMap<String, Vec<(String, RoaringBitmap)>>>,
 }
 
 impl<'a> Turns<'a> {
@@ -36,6 +38,8 @@ impl<'a> Turns<'a> {
             shut: RefCell::default(),
             awaited: RefCell::default(),
             ties: OnceCell::new(),
+            queued: RefCell::default(),
+            behind: RefCell::default(),
         }
     }
 
@@ -111,6 +115,27 @@ impl<'a> Turns<'a> {
             Wait::Approval { .. } | Wait::Offline | Wait::Skipped | Wait::Impaired => {}
         }
         Some(hold)
+    }
+
+    /// Objects go over between the bundle and another one, whose newer goal has not set out.
+    pub(super) fn behind_queued(&self, memory: &impl Memory, place: &Place<'_>) -> Option<Hold> {
+        let find = || {
+            let mut queued = self.queued.borrow_mut();
+            let queued = queued.get_or_insert_default();
+            queued.follow(self.fleet, memory);
+            queued.awaited(self.fleet, memory, place.full, place.bundle)
+        };
+        let mut behind = self.behind.borrow_mut();
+        let mut awaited = behind.entry(place.full.to_owned()).or_insert_with(find).iter();
+        let (other, _) = awaited.find(|(_, clusters)| clusters.contains(place.known.number))?;
+        let until = match self.fleet.bundles.get(other)?.pinned {
+            Some(_) => format!("is held at an older release until `drover rollback {other} --unpin`"),
+            None => format!("first ends an older rollout; `drover rollout supersede {other}` ends that at once"),
+        };
+        let message = format!(
+            "objects go over between it and bundle {other}, so that both change together, and that one {until}"
+        );
+        Some(Hold { bundle: Some(other.clone()), ..hold(HoldKind::Owner, None, message) })
     }
 
     /// What to do about another bundle for which one waits in a cluster.

@@ -13,6 +13,7 @@ use tests_tools::{Options, fleet};
 fn what_git_asks_for_is_what_the_cluster_sees() -> Result<()> {
     let site = Site::joined(Options::bare("declared"))?;
     a_renamed_bundle_keeps_its_objects(&site)?;
+    an_object_waits_for_an_heir_that_is_held_back(&site)?;
     an_object_has_one_owner(&site)?;
     adoption_goes_as_far_as_the_bundle_says(&site)?;
     an_orphaning_bundle_leaves_its_objects(&site)?;
@@ -62,6 +63,28 @@ fn a_renamed_bundle_keeps_its_objects(site: &Site) -> Result<()> {
     ensure!(after["metadata"]["uid"] == before["metadata"]["uid"], "it was made anew");
     ensure!(after["data"]["stays"] == "a" && after["data"]["goes"].is_null(), "{after}");
     ensure_no_manager(&after, "drover/main/former")
+}
+
+fn an_object_waits_for_an_heir_that_is_held_back(site: &Site) -> Result<()> {
+    let policy = "kind: RolloutPolicy\nmetadata: {name: paced}\nspec: {waves: [{maxConcurrent: 1}]}\n";
+    site.write("paced.drover.yaml", &format!("apiVersion: drover.dev/v1alpha1\n{policy}"))?;
+    declare(site, "giver", "", "key: a")?;
+    site.write("giver/own.yaml", &config_map("giver", "1"))?;
+    site.bundle("heir", "  namespace: giver\n  rollout: paced\n")?;
+    for value in ["1", "2"] {
+        site.write("heir/own.yaml", &config_map("heir", value))?;
+        site.settle(value)?;
+    }
+    site.fleet.drover(&["rollback", "heir", "--reason", "meant"])?;
+    let before = live(site, "giver")?;
+    site.fleet.repo.git(&["mv", "giver/all.yaml", "heir/all.yaml"])?;
+    let commit = site.fleet.repo.commit("an object goes over")?;
+    site.wait_explained("main/giver", &["drover rollback main/heir --unpin"])?;
+    site.fleet.drover(&["rollback", "heir", "--unpin", "--reason", "meant"])?;
+    site.fleet.wait_settled(&commit)?;
+    let after = live(site, "giver")?;
+    ensure!(after["metadata"]["uid"] == before["metadata"]["uid"], "it was made anew");
+    ensure_no_manager(&after, "drover/main/giver")
 }
 
 fn an_object_has_one_owner(site: &Site) -> Result<()> {

@@ -57,6 +57,7 @@ impl Memory {
         let hour = after.at_unix_millis / 3_600_000;
         let mut is_news = false;
         for change in changes(before, after, &recounted(entry), bodies) {
+            goes_over_instead(&change, before, bodies)?;
             is_news |= self.judge(&change, hour)?;
         }
         // What went before may have been allowed when the fleet was larger.
@@ -141,6 +142,22 @@ impl Memory {
         }
         Ok(())
     }
+}
+
+/// Rule 11: what Git wants of another bundle in the cluster is not deleted, whoever agrees, also where that one has to end an
+/// older rollout first. A way back waits for nothing newer.
+fn goes_over_instead(change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -> Result<(), String> {
+    let Change { bundle: name, cluster, .. } = *change;
+    let is_back = fleet.bundles.get(name).and_then(|one| one.rollout.as_ref()).is_some_and(|one| one.is_back);
+    for (other, bundle) in fleet.bundles.iter().filter(|(other, _)| *other != name) {
+        let goal = if is_back { &bundle.goal } else { bundle.wanted().0 };
+        let wanted = fleet.pair_of(goal.get(&cluster).copied()).and_then(|pair| bodies.of_pair(&pair));
+        let mut lost = change.before.difference(&change.after);
+        if let Some(one) = wanted.and_then(|wanted| lost.find(|one| wanted.contains_key(*one))) {
+            return Err(format!("{one} of {name} is deleted in cluster {cluster}, and Git wants it of {other}"));
+        }
+    }
+    Ok(())
 }
 
 fn lately(list: &[(u64, u64)], hour: u64) -> u64 {

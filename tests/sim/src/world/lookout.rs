@@ -73,12 +73,25 @@ impl World {
 
     /// The wave of a bundle to which somebody should agree before its turn, as the leader tells people where others wait for it.
     pub(super) fn asked_early(&self, bundle: &str) -> Option<u32> {
+        self.advice(&format!("`drover rollout approve {bundle} --wave "))?
+            .split_once('`')?
+            .0
+            .parse::<u32>()
+            .ok()?
+            .checked_sub(1)
+    }
+
+    /// Whether the leader tells people that another bundle waits for the end of this one's rollout.
+    pub(super) fn is_in_the_way(&self, bundle: &str) -> bool {
+        self.advice(&format!("`drover rollout supersede {bundle}`")).is_some()
+    }
+
+    /// What follows some words in the hold of a bundle that waits for another one.
+    fn advice(&self, words: &str) -> Option<String> {
         let desk = self.hub.leader().and_then(|leader| self.desk(leader))?;
-        let words = format!("`drover rollout approve {bundle} --wave ");
         let clusters = view::clusters(desk.fleet, &desk, &[], &[]);
-        let mut holds = clusters.iter().flat_map(|one| &one.bundles).filter_map(|one| one.hold.as_ref());
-        let wave = holds.find_map(|hold| hold.message.split_once(&words)?.1.split_once('`')?.0.parse::<u32>().ok())?;
-        wave.checked_sub(1)
+        let holds = clusters.iter().flat_map(|one| &one.bundles).filter_map(|one| one.hold.as_ref());
+        holds.filter(|hold| hold.bundle.is_some()).find_map(|hold| Some(hold.message.split_once(words)?.1.to_owned()))
     }
 
     /// Clusters off their goal that have no reason, as the leader would tell people.

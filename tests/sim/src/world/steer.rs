@@ -8,6 +8,9 @@ use hub_core::rollout::{Rollout, State, Step};
 use super::World;
 use crate::counts::Event;
 
+/// From when on people end a rollout for which another bundle waits: by then it would have ended, unless it waits in turn.
+const PATIENCE_MILLIS: u64 = 400_000;
+
 impl World {
     /// Looks at the rollouts, and does something about some of them. In calm times everything is put right.
     pub(super) fn steer(&mut self, fleet: &Fleet) {
@@ -17,7 +20,9 @@ impl World {
                 if self.is_rough { self.meddled(fleet, bundle, rollout) } else { mended(fleet, bundle, rollout) };
             let stands = !self.is_rough && rollout.state == State::Running && rollout.under_way() == 0;
             let early = || self.asked_early(name).map(|wave| Order::Approve { wave });
-            let Some(order) = order.or_else(|| stands.then(early).flatten()) else { continue };
+            let is_overdue = self.now > PATIENCE_MILLIS && rollout.state == State::Running && bundle.next.is_some();
+            let sooner = || (is_overdue && self.is_in_the_way(name)).then_some(Order::Supersede);
+            let Some(order) = order.or_else(|| stands.then(early).flatten()).or_else(sooner) else { continue };
             if !self.is_rough && matches!(order, Order::Retry { .. } | Order::Resume) {
                 self.make_way(fleet, bundle);
             }
