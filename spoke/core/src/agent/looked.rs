@@ -132,6 +132,8 @@ impl Agent {
         slot.look = false;
         slot.is_left = false;
         slot.is_sent = false;
+        // Not only once its successor is made: the answer to that may be lost.
+        slot.recreate = false;
         slot.is_looked_at = true;
         slot.sight = Sight::Absent;
         slot.absent_at = now;

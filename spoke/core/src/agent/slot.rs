@@ -192,6 +192,7 @@ impl Slot {
 
     /// The object that was there is no more: whatever has its name is another one.
     pub(super) fn forget_what_was_there(&mut self) {
+        self.recreate = false;
         self.tracked.uid = None;
         self.tracked.applied = None;
         self.tracked.managed = None;

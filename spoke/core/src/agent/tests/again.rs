@@ -5,9 +5,9 @@ use proto_model::{Identity, Permit};
 use serde_json::json;
 
 use super::fake::{World, config, failure, manifest, permit};
-use crate::agent::Event;
+use crate::agent::{Effect, Event};
 use crate::inventory::Inventory;
-use crate::port::{Observation, Reason};
+use crate::port::{Observation, Outcome, Reason};
 
 fn leaves_values() -> Settings {
     let value = Ignore { kind: Some("ConfigMap".into()), fields: vec!["/data/value".into()], ..Ignore::default() };
@@ -203,4 +203,30 @@ fn what_is_wanted_again_after_it_was_gone_leaves_no_old_uid_behind() {
     world.is_held = false;
     world.release();
     assert_eq!(world.things.len(), 1);
+}
+
+#[test]
+fn what_was_made_anew_is_not_deleted_again_because_the_answer_was_lost() {
+    let job = |image: &str| {
+        let mut job = manifest("batch/v1", "Job", "migrate");
+        job["spec"] = json!({"image": image});
+        [job]
+    };
+    let mut world = World::new();
+    world.assign("main/web", Settings::default(), &job("1"));
+    world.immutable.insert("Job".into());
+    world.is_held = true;
+    world.assign("main/web", Settings::default(), &job("2"));
+    world.release_until("delete Job");
+    world.release_until("apply Job");
+    let making = world.held.pop_front().unwrap();
+    let Effect::Execute { id, .. } = making else { panic!("{making:?}") };
+    world.lose(making);
+    // The same again is no change.
+    world.immutable.clear();
+    let made = world.look_at("migrate").uid;
+    world.step(Event::Done { id, outcome: Outcome::Failed(failure(Reason::Unreachable, "no answer")) });
+    world.release();
+    world.pass(60_000);
+    assert_eq!((world.deletes().len(), world.look_at("migrate").uid), (1, made));
 }
