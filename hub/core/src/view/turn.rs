@@ -159,8 +159,8 @@ impl<'a> Turns<'a> {
         (comes_later && rollout.waits_for_word(place)).then_some(place.wave)
     }
 
-    /// Whether another bundle waits for a later wave of this one, itself or through further ones, each of which needs a word:
-    /// nobody would be asked for any before its turn, and no turn would come.
+    /// Whether another bundle waits for this one, itself or through further ones: nobody would be asked for its word before
+    /// its turn, and that would never come.
     fn is_crossed(&self, memory: &impl Memory, name: &str, other: &str) -> bool {
         let (mut open, mut seen) = (vec![other], BTreeSet::from([other]));
         while let Some(waiting) = open.pop() {
@@ -173,11 +173,23 @@ impl<'a> Turns<'a> {
         false
     }
 
-    /// The bundles for whose later waves, which need a word, the wave under way of a bundle waits.
+    /// The bundles for which the wave under way of one waits: for a later wave of them that needs a word, or because it depends
+    /// on them where they have not come to.
     fn awaited(&self, memory: &impl Memory, name: &str) -> BTreeSet<&'a str> {
-        let rollout = self.fleet.bundles.get(name).and_then(|bundle| bundle.rollout.as_ref());
-        let members = rollout.iter().filter(|rollout| rollout.under_way() == 0).flat_map(|rollout| &rollout.members.0);
-        let find = || members.flat_map(|at| self.words_missing(memory, name, at)).map(|(other, _)| other).collect();
+        let bundle = self.fleet.bundles.get(name);
+        let Some((bundle, rollout)) = bundle.and_then(|one| Some((one, one.rollout.as_ref()?))) else {
+            return BTreeSet::new();
+        };
+        let needed = |at: u32| {
+            let all = self.fleet.goal(bundle, at).and_then(|pair| memory.depends_on(&pair.variant)).unwrap_or_default();
+            let others = all.into_iter().filter_map(|one| self.fleet.bundles.get_key_value(&one.bundle));
+            others.filter(move |(_, other)| !other.has_goal(at)).map(|(other, _)| other.as_str())
+        };
+        let find = || {
+            let stands = rollout.under_way() <= rollout.waiting.0.len();
+            let words = rollout.members.0.iter().filter(|_| stands).flat_map(|at| self.words_missing(memory, name, at));
+            words.map(|(other, _)| other).chain(rollout.waiting.0.iter().flat_map(needed)).collect()
+        };
         self.awaited.borrow_mut().entry(name.to_owned()).or_insert_with(find).clone()
     }
 

@@ -18,7 +18,8 @@ impl World {
             let Some(rollout) = bundle.rollout.as_deref() else { continue };
             let order =
                 if self.is_rough { self.meddled(fleet, bundle, rollout) } else { mended(fleet, bundle, rollout) };
-            let stands = !self.is_rough && rollout.state == State::Running && rollout.under_way() == 0;
+            let stands =
+                !self.is_rough && rollout.state == State::Running && rollout.under_way() <= rollout.waiting.0.len();
             let early = || self.asked_early(name).map(|wave| Order::Approve { wave });
             let is_overdue = self.now > PATIENCE_MILLIS && rollout.state == State::Running && bundle.next.is_some();
             let sooner = || (is_overdue && self.is_in_the_way(name)).then_some(Order::Supersede);
