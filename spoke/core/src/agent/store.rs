@@ -363,8 +363,11 @@ impl Agent {
                 bundle.plan = Plan::None;
                 bundle.may_remove = false;
             }
-            if is_set {
+            // What is sent again because it was lost brings no new permit.
+            if is_set && !before.lost.contains_key(name) {
                 bundle.spent = Spent::default();
+            }
+            if is_set {
                 for slot in bundle.slots.values_mut() {
                     slot.trouble = None;
                 }

@@ -2,7 +2,7 @@
 
 use proto_model::variant::Settings;
 
-use super::fake::{World, config, failure, manifest, permit};
+use super::fake::{World, config, failure, manifest, parts, permit, run};
 use crate::agent::Event;
 use crate::port::Reason;
 
@@ -78,4 +78,22 @@ fn what_somebody_takes_away_while_no_spoke_runs_counts_no_more_either() {
     world.pass(60_000);
     assert_eq!(world.deletes(), ["delete ConfigMap shop/c"]);
     assert_eq!(world.words("main/web"), "Applied Healthy");
+}
+
+#[test]
+fn content_that_was_lost_and_comes_again_brings_no_new_permit() {
+    let mut world = with_hidden_secret();
+    let content = parts(Settings::default(), &[config("a", "1")]);
+    let delta = world.delta(&[("main/web", run(&content.variant, permit(1)))], &[]);
+    world.send_parts(delta.clone(), &content);
+    world.pass(5_000);
+    assert_eq!(world.deletes(), ["delete ConfigMap shop/b"]);
+    world.records.retain(|key, _| !key.starts_with("bundle/"));
+    world.unlisted.clear();
+    world.restart();
+    world.connect();
+    world.send_parts(delta, &content);
+    world.pass(60_000);
+    assert!(world.deletes().is_empty());
+    assert!(world.words("main/web").contains("lets 0 more go"), "{}", world.words("main/web"));
 }
