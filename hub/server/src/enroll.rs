@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use hub_core::admit::standing;
 use hub_core::command::Command;
+use hub_core::fleet::Fleet;
 use proto_model::{Digest, limits};
 use proto_wire::enroll::enroll_server::Enroll;
 use proto_wire::enroll::{JoinRequest, JoinResponse, RenewRequest};
@@ -61,17 +62,13 @@ impl Enroll for Service {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
         self.admit()?;
         let JoinRequest { token_id, secret, cluster, csr } = request.into_inner();
-        {
-            // One answer for an unknown token and a wrong secret: it helps nobody to guess.
-            let state = self.hub.state();
-            let token = state.fleet().tokens.get(&token_id);
-            let secret = Digest::of(secret.as_bytes());
-            if token.is_none_or(|token| token.token.secret != secret) {
-                return Err(Status::permission_denied(
-                    "the join token is not known here or has run out; make a new one with \
-                     `drover cluster join-token`",
-                ));
-            }
+        let secret = Digest::of(secret.as_bytes());
+        let is_known = |fleet: &Fleet| fleet.tokens.get(&token_id).is_some_and(|known| known.token.secret == secret);
+        // One answer for an unknown token and a wrong secret: it helps nobody to guess.
+        if !self.hub.confirms(is_known).await? {
+            return Err(Status::permission_denied(
+                "the join token is not known here or has run out; make a new one with `drover cluster join-token`",
+            ));
         }
         let request = SigningRequest::parse(&csr).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let command = Command::Enrol { cluster: cluster.clone(), token: token_id, key: request.key() };

@@ -22,6 +22,7 @@ use proto_wire::sync::sync_server::SyncServer;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
+use tonic::Status;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tracing::{info, warn};
@@ -30,7 +31,7 @@ use crate::args::Run;
 use crate::bodies::Bodies;
 use crate::dir::{Dir, write_durably};
 use crate::identity::{Authority, Identity, hosts};
-use crate::leader::{Handle, Leader};
+use crate::leader::{Handle, Leader, Refused};
 use crate::log::{Applied, Raft, Replicated, State};
 use crate::metrics::{self, Metrics};
 use crate::node::Node;
@@ -79,6 +80,30 @@ impl Hub {
     #[must_use]
     pub fn state(&self) -> State {
         State::of(&self.applied.borrow())
+    }
+
+    /// A state at or after an entry; this replica may be behind for a moment.
+    pub(crate) async fn state_at(&self, min_applied_index: u64) -> Result<State, Status> {
+        let mut applied = self.applied.clone();
+        let wait = Duration::from_secs(limits::MIN_APPLIED_WAIT_SECS_MAX);
+        match tokio::time::timeout(wait, applied.wait_for(|now| now.index >= min_applied_index)).await {
+            Ok(Ok(now)) => Ok(State::of(&now)),
+            Ok(Err(_)) => Err(Status::unavailable("the hub is stopping; try again")),
+            Err(_) => Err(Status::unavailable(format!(
+                "this replica is behind entry {min_applied_index}; try again, or ask another"
+            ))),
+        }
+    }
+
+    /// Whether something is so in Fleet. It is not denied before this replica has what the leader has: a token may have been
+    /// made at another one a moment ago.
+    pub(crate) async fn confirms(&self, is_so: impl Fn(&Fleet) -> bool) -> Result<bool, Status> {
+        if is_so(self.state().fleet()) {
+            return Ok(true);
+        }
+        let index = self.replicas.leader_index().await;
+        let index = index.ok_or_else(|| Status::unavailable(Refused::Leaderless.to_string()))?;
+        Ok(is_so(self.state_at(index).await?.fleet()))
     }
 }
 

@@ -336,6 +336,16 @@ impl Fleet {
         self.start_spoke_with(cluster, Some(token.trim()))
     }
 
+    /// Has clusters in memory join, and waits until all are there: [`Fleet::wait_settled`] looks at those alone that are.
+    ///
+    /// # Errors
+    /// As [`Fleet::join`], or one does not come.
+    pub fn join_all(&mut self, clusters: &[&str]) -> Result<()> {
+        clusters.iter().try_for_each(|cluster| self.join(cluster, Where::Memory))?;
+        let is_there = |cluster: &&str| self.cluster(cluster).is_ok_and(|one| one["connected"] == true);
+        wait_for("all spokes to be there", || Ok(clusters.iter().all(is_there)))
+    }
+
     /// Starts the spoke of a cluster that joined before.
     ///
     /// # Errors

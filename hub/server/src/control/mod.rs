@@ -56,25 +56,12 @@ impl Service {
             0 => self.hub.replicas.leader_index().await.map_or((0, true), |index| (index, false)),
             seen => (seen, *self.hub.replicas.leader().borrow() == Leader::Unknown),
         };
-        let state = self.state_at(min_applied_index).await?;
+        let state = self.hub.state_at(min_applied_index).await?;
         let hub = Arc::clone(&self.hub);
         // Guards list objects, which reads bodies.
         let answer = spawn_blocking(move || answer(&hub, &state)).await;
         let answer = answer.map_err(|_| Status::internal("a defect of the hub; see its log"))??;
         Ok(respond(answer, is_old))
-    }
-
-    async fn state_at(&self, min_applied_index: u64) -> Result<State, Status> {
-        let mut applied = self.hub.applied.clone();
-        let wait = Duration::from_secs(limits::MIN_APPLIED_WAIT_SECS_MAX);
-        match tokio::time::timeout(wait, applied.wait_for(|now| now.index >= min_applied_index)).await {
-            Ok(Ok(now)) => Ok(State::of(&now)),
-            Ok(Err(_)) => Err(Status::unavailable("the hub is stopping; try again")),
-            Err(_) => Err(Status::unavailable(format!(
-                "this replica is behind entry {min_applied_index}, which you have seen; try again, \
-                 or ask another"
-            ))),
-        }
     }
 }
 
@@ -180,7 +167,7 @@ impl Control for Service {
         let BackupRequest { request_id, reason } = request.into_inner();
         // The hub's keys go with it: it is written down who has them.
         let index = execute::note_backup(&self.hub, who, request_id, reason).await?;
-        let state = self.state_at(index).await?;
+        let state = self.hub.state_at(index).await?;
         Ok(Response::new(ReceiverStream::new(backup::send(&self.hub, state))))
     }
 }

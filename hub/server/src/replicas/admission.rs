@@ -6,6 +6,7 @@ use std::time::Instant;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hub_core::command::Command;
+use hub_core::fleet::Fleet;
 use hub_store::SealingKey;
 use proto_model::token::is_address;
 use proto_model::{Digest, limits};
@@ -82,15 +83,13 @@ impl admission_server::Admission for Admission {
             return Err(Status::resource_exhausted("many join at once; try again in a moment"));
         }
         let JoinRequest { token_id, secret, replica, address } = request.into_inner();
-        {
-            let state = self.hub.state();
-            let known = state.fleet().replica_tokens.get(&token_id);
-            // One answer for an unknown token and a wrong secret: it helps nobody to guess.
-            if known.is_none_or(|known| known.secret != Digest::of(secret.as_bytes())) {
-                return Err(Status::permission_denied(
-                    "the replica token is not known here or has run out; make a new one with `drover hub add`",
-                ));
-            }
+        let secret = Digest::of(secret.as_bytes());
+        let is_known = |fleet: &Fleet| fleet.replica_tokens.get(&token_id).is_some_and(|known| known.secret == secret);
+        // One answer for an unknown token and a wrong secret: it helps nobody to guess.
+        if !self.hub.confirms(is_known).await? {
+            return Err(Status::permission_denied(
+                "the replica token is not known here or has run out; make a new one with `drover hub add`",
+            ));
         }
         if !is_address(&address) || replica == 0 {
             return Err(Status::invalid_argument("a replica needs an id and an address, HOST:PORT"));

@@ -84,8 +84,7 @@ spec: {path: web, namespace: shop, rollout: windows, targets: [{selector: {}}]}
 fn while_clocks_differ_no_window_opens() -> Result<()> {
     let files = [("drover.yaml", WINDOWS), ("web/web.yaml", &config_map("web", "one"))];
     let mut hub = Replicas::start_frail(3, &files)?;
-    hub.fleet.join("a", Where::Memory)?;
-    hub.fleet.join("b", Where::Memory)?;
+    hub.fleet.join_all(&["a", "b"])?;
     hub.fleet.wait_settled(hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim())?;
     // Behind, so that it leaves no time in the log that is still to come, should it lead for a while.
     let off = hub.leader()? % 3 + 1;

@@ -2,19 +2,22 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
-use tests_tools::fleet::{Where, is_settled};
+use anyhow::{Context as _, Result, ensure};
+use proto_model::token::JoinToken;
+use proto_wire::enroll::JoinRequest;
+use proto_wire::enroll::enroll_client::EnrollClient;
+use rcgen::KeyPair;
+use tests_tools::fleet::is_settled;
 use tests_tools::sys;
-use tests_wire::hub::{DECLARATIONS, config_map};
+use tests_wire::hub::{DECLARATIONS, channel, config_map, csr};
 use tests_wire::replicas::Replicas;
 use tests_wire::watcher::Watcher;
+use tonic::Code;
 
 fn hub() -> Result<Replicas> {
     let mut hub =
         Replicas::start_frail(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "first"))])?;
-    for cluster in ["a", "b"] {
-        hub.fleet.join(cluster, Where::Memory)?;
-    }
+    hub.fleet.join_all(&["a", "b"])?;
     let first = hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned();
     hub.fleet.wait_settled(&first)?;
     Ok(hub)
@@ -70,6 +73,27 @@ fn a_way_that_is_cut_in_one_direction_stops_nobody() -> Result<()> {
         hub.frail()?.ways.heal();
     }
     hub.nothing_is_lost(&written, &["a", "b"], &[])
+}
+
+/// A spoke takes a refusal for final: it tells people to make another token, and waits long.
+#[tokio::test]
+async fn a_replica_that_is_behind_does_not_call_a_new_token_unknown() -> Result<()> {
+    let hub =
+        Replicas::start_frail(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "first"))])?;
+    let (ways, behind) = (&hub.frail()?.ways, if hub.leader()? == 3 { 2 } else { 3 });
+    for other in 1..=3 {
+        ways.cut(other, behind);
+        ways.cut(behind, other);
+    }
+    let token = JoinToken::parse(hub.fleet.drover(&["cluster", "join-token", "--cluster", "a"])?.trim())?;
+    let address = token.addresses.iter().find(|one| ways.replica(one) == Some(behind)).context("it is not named")?;
+    let context = serde_json::from_slice(&std::fs::read(hub.fleet.context())?)?;
+    let mut client = EnrollClient::new(channel(&context, address, None)?);
+    let csr = csr(&KeyPair::generate()?)?.into();
+    let answer = client.join(JoinRequest { token_id: token.id, secret: token.secret, cluster: "a".into(), csr }).await;
+    let told = answer.err().context("it can't know the token")?;
+    ensure!(told.code() == Code::Unavailable && told.message().contains("try again"), "{told}");
+    Ok(())
 }
 
 /// It stands still in the middle of a publish, and comes back while another one leads.

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Where, wait_for};
+use tests_tools::fleet::wait_for;
 use tests_wire::hub::{Hub, config_map};
 
 /// A bundle for each policy. `b` has a size that no Deployment takes.
@@ -84,9 +84,7 @@ fn a_policy_decides_what_failure_and_silence_count() -> Result<()> {
     files.extend(POLICIES.map(|(name, _)| (format!("{name}/web.yaml"), config_map("web", "one"))));
     let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (&**path, &**text)).collect();
     let mut hub = Hub::start_with(&files)?;
-    for (cluster, ..) in CLUSTERS {
-        hub.fleet.join(cluster, Where::Memory)?;
-    }
+    hub.fleet.join_all(&CLUSTERS.map(|(cluster, ..)| cluster))?;
     hub.fleet.wait_settled(hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim())?;
     hub.fleet.kill_spoke("c");
     change_all(&hub, "two")?;

@@ -24,13 +24,7 @@ fn commit(hub: &Replicas, value: &str) -> Result<String> {
 #[test]
 fn any_replica_may_die() -> Result<()> {
     let mut hub = hub()?;
-    for cluster in ["a", "b"] {
-        hub.fleet.join(cluster, Where::Memory)?;
-    }
-    // One that finds nobody at first tries again after some seconds, and the rounds are as short.
-    hub.fleet.wait("both spokes are there", |status| {
-        status["clusters"].as_array().is_some_and(|all| all.iter().all(|one| one["connected"] == true))
-    })?;
+    hub.fleet.join_all(&["a", "b"])?;
     let (mut made, mut written) = (BTreeSet::new(), Vec::new());
     for round in 0..3 {
         let dies = if round == 1 { hub.leader()? % 3 + 1 } else { hub.leader()? };

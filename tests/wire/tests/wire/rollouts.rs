@@ -53,9 +53,7 @@ fn have(status: &Json, commit: &str) -> BTreeSet<String> {
 fn the_leader_dies_in_each_wave_and_each_waits_for_the_one_before() -> Result<()> {
     let files = [("drover.yaml", &*declarations()), ("web/web.yaml", &config_map("web", "one"))];
     let mut hub = Replicas::start(3, &files)?;
-    for cluster in WAVES.as_flattened() {
-        hub.fleet.join(cluster, Where::Memory)?;
-    }
+    hub.fleet.join_all(WAVES.as_flattened())?;
     let first = hub.fleet.repo.git(&["rev-parse", "HEAD"])?;
     hub.fleet.wait_settled(first.trim())?;
 

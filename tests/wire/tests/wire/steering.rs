@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Where, bundle, wait_for};
+use tests_tools::fleet::{bundle, wait_for};
 use tests_wire::hub::{Hub, config_map};
 use tests_wire::watcher::Watcher;
 
@@ -58,9 +58,7 @@ fn wait_asked(hub: &Hub, commit: &str) -> Result<()> {
 /// A hub whose first commit, which is given too, waits for a word.
 fn start() -> Result<(Hub, String)> {
     let mut hub = Hub::start_with(&[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])?;
-    for cluster in ["a", "b", "c"] {
-        hub.fleet.join(cluster, Where::Memory)?;
-    }
+    hub.fleet.join_all(&["a", "b", "c"])?;
     let first = hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned();
     wait_asked(&hub, &first)?;
     Ok((hub, first))
