@@ -88,7 +88,11 @@ impl Agent {
             let mut names: Vec<String> = ours.map(|mark| mark.bundle.clone()).collect();
             // Whoever left a shared object stays on its list until one of the others writes it anew.
             let is_here = |name: &String| self.ledger.entries.contains_key(name);
-            if live.identity.kind.is_shared() && names.iter().any(is_here) {
+            let has_it = |name: &String| {
+                let slot = self.bundles.get(name).and_then(|bundle| bundle.slots.get(&live.identity));
+                slot.is_some_and(|slot| slot.tracked.uid.as_ref() == Some(&live.uid))
+            };
+            if live.identity.kind.is_shared() && (names.iter().any(is_here) || self.ledger.entries.keys().any(has_it)) {
                 names.retain(is_here);
             }
             for name in names.into_iter().filter(is_applied) {

@@ -383,3 +383,21 @@ fn who_left_a_shared_object_does_not_come_back_by_its_marks() {
     world.pass(60_000);
     assert!(world.things.is_empty(), "{}", world.words("main/two"));
 }
+
+#[test]
+fn who_left_a_shared_object_to_one_that_could_not_write_it_yet_does_not_come_back() {
+    let mut world = World::new();
+    let namespace = [manifest("v1", "Namespace", "team")];
+    world.assign("main/other", Settings::default(), &[config("a", "1")]);
+    world.assign("main/one", Settings::default(), &namespace);
+    world.failures.insert("apply".into(), failure(Reason::Forbidden, "not now"));
+    world.assign("main/two", Settings::default(), &namespace);
+    world.remove("main/one", permit(0));
+    world.forget("main/one");
+    world.pass(5_000);
+    world.records.remove("inventory/main/other");
+    world.restart();
+    world.connect();
+    world.pass(60_000);
+    assert!(!world.records.contains_key("inventory/main/one"));
+}
