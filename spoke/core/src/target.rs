@@ -104,6 +104,29 @@ pub fn bind_all(content: &Content, variables: &Variables, scopes: &Scopes) -> Re
     Ok(bound)
 }
 
+/// What can be told of the objects of content that does not bind: their kinds, and names that have no variable in them.
+#[derive(Debug)]
+pub struct Mentioned(BTreeSet<(GroupKind, Option<String>)>);
+
+impl Mentioned {
+    /// Reads all objects of the content.
+    #[must_use]
+    pub fn of(content: &Content) -> Self {
+        let mention = |digest: &Digest| {
+            let manifest = Object { digest: *digest, body: content.body(digest)?.clone() }.manifest();
+            let name = manifest.pointer("/metadata/name").and_then(Json::as_str).filter(|name| !name.contains("${"));
+            Some((kind_of(&manifest)?.kind, name.map(str::to_owned)))
+        };
+        Self(content.variant().objects.iter().filter_map(mention).collect())
+    }
+
+    /// Whether one of them may turn out to be this object.
+    #[must_use]
+    pub fn may_be(&self, identity: &Identity) -> bool {
+        [None, Some(identity.name.clone())].into_iter().any(|name| self.0.contains(&(identity.kind.clone(), name)))
+    }
+}
+
 /// What a bundle wants, of its bound objects.
 ///
 /// # Errors

@@ -76,7 +76,7 @@ impl Agent {
         let Some(bundle) = self.bundles.get_mut(name) else {
             return;
         };
-        if let Plan::Failed(found) = &bundle.plan {
+        if let Plan::Failed(found, _) = &bundle.plan {
             problems.extend(found.iter().cloned());
         }
         bundle.problems = problems;

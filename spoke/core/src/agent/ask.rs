@@ -221,7 +221,7 @@ fn look_through(bundle: &Bundle, asking: &mut Asking) -> Result<(), String> {
     let ready = match &bundle.plan {
         Plan::Ready(ready) => ready,
         Plan::None => return Err("what it should run is being worked out; try again".into()),
-        Plan::Failed(problems) => {
+        Plan::Failed(problems, _) => {
             let why = problems.first().map_or("it does not bind", |problem| &problem.message);
             return Err(format!("what it should run can't be worked out: {why}"));
         }

@@ -15,6 +15,7 @@ use crate::inventory::{Inventory, Spent};
 use crate::order;
 use crate::port::{Failure, Kind, Reason};
 use crate::retry;
+use crate::target::Mentioned;
 
 /// What was tried when something failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,7 +117,7 @@ pub(super) enum Plan {
     #[default]
     None,
     /// It does not bind.
-    Failed(Vec<ObjectProblem>),
+    Failed(Vec<ObjectProblem>, Mentioned),
     /// Worked out.
     Ready(Box<Ready>),
 }

@@ -203,7 +203,7 @@ impl Agent {
         let blockers = blockers(known);
         let order: Vec<&Identity> = match &known.plan {
             Plan::Ready(ready) => ready.order.iter().collect(),
-            Plan::None | Plan::Failed(_) => Vec::new(),
+            Plan::None | Plan::Failed(..) => Vec::new(),
         };
         let place: BTreeMap<&Identity, usize> = order.iter().enumerate().map(|(at, one)| (*one, at)).collect();
         let mut slots: Vec<(&Identity, &Slot)> = known.slots.iter().collect();

@@ -57,7 +57,7 @@ impl Agent {
         let planned = target::bind_all(content, &assignment.variables, &self.scopes)
             .and_then(|bound| target::wanted(&bound, namespace, &self.scopes).map(|wanted| (bound, wanted)));
         match planned {
-            Err(problems) => bundle.plan = Plan::Failed(problems),
+            Err(problems) => bundle.plan = Plan::Failed(problems, target::Mentioned::of(content)),
             Ok((bound, wanted)) => {
                 let variables = assignment.variables.digest();
                 bundle.take_up(Digest::of_parts([&content.digest().0[..], &variables.0[..]]));
@@ -167,7 +167,7 @@ impl Agent {
             let runs = matches!(self.ledger.entries.get(name), Some(Entry::Run(_)));
             let is_unknown = match &bundle.plan {
                 Plan::Ready(ready) => !ready.unknown.is_empty(),
-                Plan::None | Plan::Failed(_) => true,
+                Plan::None | Plan::Failed(..) => true,
             };
             // A bundle without an entry is unknown to the hub: what it holds stays its own.
             let has_entry = self.ledger.entries.contains_key(name);

@@ -309,7 +309,7 @@ impl Agent {
         bundle.is_pruning = bundle.slots.values().any(|slot| slot.target.is_none());
         let is_held_back = if runs { !bundle.is_applied() || bundle.is_pruning } else { !bundle.slots.is_empty() };
         let mut problems: Vec<ObjectProblem> = problem.filter(|_| is_held_back).into_iter().collect();
-        if let Plan::Failed(found) = &bundle.plan {
+        if let Plan::Failed(found, _) = &bundle.plan {
             problems.extend(found.iter().cloned());
         }
         bundle.problems = problems;

@@ -117,7 +117,7 @@ impl Agent {
                 Plan::Ready(ready) => {
                     ready.unknown.is_empty() && bundle.slots.get(identity).is_none_or(|slot| slot.target.is_none())
                 }
-                Plan::None | Plan::Failed(_) => false,
+                Plan::None | Plan::Failed(..) => false,
             },
             // The hub knows nothing of it: it may come back, unless this one was put in its place.
             None => replaces(),
@@ -138,13 +138,14 @@ impl Agent {
         }
         let wants = |(other, bundle): &(&String, &super::bundle::Bundle)| {
             let is_wanted = bundle.slots.get(identity).is_some_and(|slot| slot.target.is_some());
-            // An object whose scope the cluster has not told yet may be this one.
+            // An object whose scope the cluster has not told yet, or whose bundle does not bind, may be this one.
             let may_be_wanted = || match &bundle.plan {
                 Plan::Ready(ready) => {
                     !ready.unplaced.is_empty()
                         && ready.unplaced.contains(&(identity.kind.clone(), identity.name.clone()))
                 }
-                Plan::None | Plan::Failed(_) => false,
+                Plan::Failed(_, mentioned) => mentioned.may_be(identity),
+                Plan::None => false,
             };
             // As long as it does not bind, what it wants is not known.
             let may_replace = !matches!(&bundle.plan, Plan::Ready(ready) if ready.unknown.is_empty())

@@ -108,7 +108,7 @@ impl Agent {
         let objects: Vec<ObjectState<'_>> = bundle.targets().map(state).collect();
         let is_unplanned = match &bundle.plan {
             Plan::Ready(ready) => !ready.unknown.is_empty(),
-            Plan::None | Plan::Failed(_) => true,
+            Plan::None | Plan::Failed(..) => true,
         };
         let mut problems = bundle.problems.clone();
         let is_unsaved = bundle.slots.values().any(|slot| !slot.is_durable);

@@ -97,3 +97,19 @@ fn content_that_was_lost_and_comes_again_brings_no_new_permit() {
     assert!(world.deletes().is_empty());
     assert!(world.words("main/web").contains("lets 0 more go"), "{}", world.words("main/web"));
 }
+
+#[test]
+fn a_permit_with_room_to_spare_deletes_nothing_of_an_heir_that_does_not_bind() {
+    let mut world = World::new();
+    world.assign("main/old", Settings::default(), &[config("a", "1"), config("b", "1")]);
+    let twice = [config("a", "1"), config("c", "1"), config("c", "2")];
+    world.resend(&[("main/old", &[]), ("main/new", &twice)], permit(2));
+    world.pass(60_000);
+    assert!(world.words("main/new").starts_with("Failed"), "{}", world.words("main/new"));
+    assert_eq!(world.things.keys().map(|one| &*one.name).collect::<Vec<_>>(), ["a"]);
+    assert!(world.words("main/old").contains("goes over to bundle main/new"), "{}", world.words("main/old"));
+    world.assign("main/new", Settings::default(), &[config("a", "1")]);
+    world.pass(60_000);
+    assert_eq!([world.words("main/old"), world.words("main/new")], ["Applied Healthy"; 2]);
+    assert_eq!(world.deletes().len(), 1);
+}
