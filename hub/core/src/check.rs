@@ -4,6 +4,7 @@
 //! once, and both the planner and the checker of its moves use it. The checker runs in tests, in
 //! the simulation and before each proposal.
 
+mod doubt;
 mod loss;
 mod losses;
 mod queued;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Permit, Report, limits};
 
+pub(crate) use doubt::{Doubt, doubt, doubted};
 pub use loss::{Identities, Loss};
 pub use losses::Losses;
 pub(crate) use queued::{Queued, differences};
@@ -301,7 +303,8 @@ fn lint_one(
         let early = loss.waits.iter().find(|to| !comes(to));
         complaints.extend(early.map(|to| Complaint::Early { bundle: name(), cluster, to: to.clone() }));
     }
-    let held = guarded(bundle, hub, &losses, fleet.at_unix_millis);
+    let mut held = guarded(bundle, hub, &losses, fleet.at_unix_millis);
+    held.extend(doubted(fleet, lost.facts(), (&moves.bundle, bundle), &losses));
     let held = held.into_iter().chain(harmful(hub, lost, moves, bundle));
     complaints.extend(held.map(|cluster| Complaint::Guarded { bundle: name(), cluster }));
     complaints

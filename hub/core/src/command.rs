@@ -271,6 +271,19 @@ pub struct Publish {
     /// Parts that came before. Where one is missing the publish is refused: a goal that is not
     /// whole would read as a removal.
     pub parts: u32,
+    /// What is not known of the commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gap: Option<Gap>,
+}
+
+/// What is not known of a head, since bundles are defective or still being rendered: they may name any object.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Gap {
+    /// The clusters that they select; all, where a declaration can't be read.
+    pub clusters: Bits,
+    /// Full name of the bundle, where it is known to be but one.
+    pub only: Option<String>,
 }
 
 /// What a publish says about one bundle beside its goal.
@@ -412,6 +425,9 @@ pub struct BundleMoves {
     /// Clusters of these in which objects go over to another bundle.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub hands: Bits,
+    /// The bundles that become their one owner, by full name, and where.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub takers: BTreeMap<String, Bits>,
     /// Clusters of these in which objects that ask for it stay, owned by nobody.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub leaves: Bits,

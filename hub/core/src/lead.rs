@@ -208,6 +208,8 @@ impl Waiting {
                 self.coming.extend(part.gone.iter().cloned());
             }
             Some(Command::Publish(publish)) => {
+                let head = fleet.sources.get(&publish.source).and_then(|source| source.head.as_ref());
+                self.all_dirty |= head.and_then(|head| head.gap.as_ref()) != publish.gap.as_ref();
                 self.dirty.append(&mut self.coming);
                 self.dirty.extend(publish.bundles.iter().map(|head| head.bundle.clone()));
                 self.dirty.extend(publish.gone.iter().cloned());
@@ -419,6 +421,8 @@ fn shrink(mut group: Vec<BundleMoves>) -> Vec<BundleMoves> {
             moves.clusters.0 &= &keep;
             moves.stays.0 &= &keep;
             moves.hands.0 &= &keep;
+            moves.takers.values_mut().for_each(|clusters| clusters.0 &= &keep);
+            moves.takers.retain(|_, clusters| !clusters.is_empty());
             moves.leaves.0 &= &keep;
             // The permits of these went as well.
             moves.joins.clear();

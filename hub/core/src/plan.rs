@@ -72,7 +72,8 @@ pub fn plan<'a>(
     let moves = groups.into_iter().map(|group| {
         let members: Vec<&Draft<'_>> = group.into_iter().filter_map(|at| drafts.get(at)).collect();
         let clusters = chunk(&members);
-        let moves = members.iter().map(|draft| draft.moves(hub, &clusters)).filter(|moves| is_news(fleet, moves));
+        let moves =
+            members.iter().map(|draft| draft.moves(fleet.level, hub, &clusters)).filter(|moves| is_news(fleet, moves));
         moves.collect::<Vec<_>>()
     });
     waiting.extend(drafts.iter().filter(|draft| draft.hangs_on_others()).map(|draft| draft.name.to_owned()));
@@ -115,6 +116,7 @@ fn drafts<'a, 'b>(
         }
         draft.blocked = survey.blocked(&draft.members, &mut lost);
         draft.held = check::guarded(bundle, hub, &draft.losses, fleet.at_unix_millis).into_iter().collect();
+        draft.held |= check::doubted(fleet, facts, (name, bundle), &draft.losses);
         // A bundle that left Git together with the declaration of a cluster (an emptied repository) goes from it when an
         // operator says so. So does one that a cluster said to have after a recovery, and that nobody wants there: it may be
         // what the hub forgot.

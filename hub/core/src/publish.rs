@@ -8,7 +8,7 @@ use roaring::RoaringBitmap;
 
 use crate::catalog::Guard;
 use crate::catalog::spec::RolloutPolicySpec;
-use crate::command::{BundleHead, Command, GoalPart, HeadsPart, Pair, Publish};
+use crate::command::{BundleHead, Command, Gap, GoalPart, HeadsPart, Pair, Publish};
 use crate::fleet::{Fleet, ROLLOUT_LEVEL};
 use crate::release::Goals;
 
@@ -40,6 +40,8 @@ pub struct Head {
     pub bundles: BTreeMap<String, Wanted>,
     /// Bundles whose goal stays what it is: a defect holds them, or nothing of them changed.
     pub held: BTreeSet<String>,
+    /// What is not known of it.
+    pub gap: Option<Gap>,
 }
 
 impl Wanted {
@@ -118,8 +120,12 @@ pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
         .collect();
     let source = fleet.sources.get(&head.source).filter(|source| fleet.is_read(source));
     let known = source.and_then(|source| source.head.as_ref());
+    let gap = head.gap.clone().filter(|_| fleet.level >= ROLLOUT_LEVEL);
     let same_head = known.is_some_and(|known| {
-        known.commit == head.commit && known.catalog == head.catalog && known.defects == head.defects
+        known.commit == head.commit
+            && known.catalog == head.catalog
+            && known.defects == head.defects
+            && known.gap == gap
     });
     if same_head && bundles.is_empty() && gone.is_empty() {
         return Vec::new();
@@ -135,6 +141,7 @@ pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
         bundles,
         gone,
         parts: u32::try_from(parts.len()).unwrap_or(u32::MAX),
+        gap,
     }));
     parts
 }

@@ -14,6 +14,7 @@ use hub_core::fleet::Fleet;
 use hub_core::lead::Waiting;
 use hub_core::plan::{self, Around, Maintenance};
 use hub_core::publish;
+use hub_core::release::ClusterFacts;
 use hub_core::view::{self, BundleView, Connection, Defect, Memory};
 use hub_render::offline::{Offline, SOURCE};
 use proto_model::variant::Dependency;
@@ -206,6 +207,10 @@ impl Follower {
             .collect();
         let names = held.keys().chain(tree.goals().awaited.keys()).cloned().collect();
         self.desk.defects.insert(defects, held);
+        let numbered = |one: &ClusterFacts| {
+            Some(ClusterFacts { number: self.fleet.clusters.get(&one.name)?.number, ..one.clone() })
+        };
+        let clusters: Vec<_> = tree.clusters().iter().filter_map(numbered).collect();
         Ok(publish::Head {
             source: SOURCE.into(),
             commit: commit.into(),
@@ -213,6 +218,7 @@ impl Follower {
             defects,
             bundles,
             held: names,
+            gap: tree.goals().gap(tree.catalog(), &clusters),
         })
     }
 

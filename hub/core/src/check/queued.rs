@@ -48,7 +48,7 @@ impl Queued {
         bundle: &Bundle,
     ) -> Vec<(String, RoaringBitmap)> {
         let mut others = self.next.iter().filter(|(other, next)| !next.is_nothing() && *other != name).peekable();
-        if others.peek().is_none() || bundle.rollout.as_ref().is_some_and(|rollout| rollout.is_back) {
+        if others.peek().is_none() || bundle.goes_back() {
             return Vec::new();
         }
         let own = self.present.entry(name.to_owned()).or_default();

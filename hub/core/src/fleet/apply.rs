@@ -67,6 +67,7 @@ impl Fleet {
         let mut answers = Vec::with_capacity(entry.commands.len());
         let mut moved = BTreeSet::new();
         next.let_go_along(&entry.commands);
+        next.note_takers(&entry.commands);
         for command in &entry.commands {
             answers.push(next.command(command, &mut moved)?);
         }
@@ -168,6 +169,7 @@ impl Fleet {
             commit: publish.commit.clone(),
             catalog: publish.catalog,
             defects: publish.defects,
+            gap: publish.gap.clone(),
             at_unix_millis: at,
         });
         let heads = || staged.heads.iter().flat_map(|part| &part.bundles).chain(&publish.bundles);

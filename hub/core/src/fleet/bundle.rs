@@ -1,7 +1,7 @@
 //! One bundle in Fleet: its goal, what is assigned, and what was seen, as numbers and bits.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
@@ -9,7 +9,7 @@ use proto_model::{Digest, Health, Permit, Sync, limits};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::{Next, Past};
+use super::{Next, Past, Release};
 use crate::catalog::Guard;
 use crate::catalog::spec::RolloutPolicySpec;
 use crate::command::{Bits, Seen};
@@ -113,23 +113,6 @@ pub struct GuardHold {
     pub objects: u64,
     /// Since when.
     pub since_unix_millis: u64,
-}
-
-/// A release that was the goal once.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Release {
-    /// Its address.
-    pub release: Digest,
-    /// The commit that first brought it.
-    pub commit: String,
-    /// Its variants.
-    pub variants: BTreeSet<Digest>,
-    /// The clusters that should run each of them.
-    #[serde(default)]
-    pub clusters: BTreeMap<Digest, Bits>,
-    /// When.
-    pub at_unix_millis: u64,
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde asks for a reference")]

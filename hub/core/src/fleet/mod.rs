@@ -35,17 +35,17 @@ use proto_model::{Digest, Fence};
 use serde::{Deserialize, Serialize};
 
 pub use apply::{Answer, Refused};
-pub use bundle::{Bundle, Release};
+pub use bundle::Bundle;
 pub use intern::Interner;
 pub use leave::Leaving;
 pub use level::{agreed, too_new};
 pub use pace::Next;
-pub use past::{FAILED_NAMED_MAX, Failed, Past, PastWave};
+pub use past::{FAILED_NAMED_MAX, Failed, Past, PastWave, Release};
 pub use recover::Recovery;
 pub use replicas::ReplicaToken;
 pub use suspend::{Suspension, Suspensions};
 
-use crate::command::{GoalPart, HeadsPart, Pair, Quarantine, Token};
+use crate::command::{Gap, GoalPart, HeadsPart, Pair, Quarantine, Token};
 
 /// The format that this version writes.
 pub const FORMAT: u8 = 1;
@@ -151,6 +151,9 @@ pub struct Head {
     pub catalog: Digest,
     /// Body: the defects.
     pub defects: Digest,
+    /// What is not known of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gap: Option<Gap>,
     /// When it was accepted.
     pub at_unix_millis: u64,
 }

@@ -77,12 +77,23 @@ impl Fleet {
         Ok(())
     }
 
+    /// Bundles remember with which content they take objects over: the giver may be gone when one of them is rolled back. This comes
+    /// before the moves of the entry, which were planned for the goals of now.
+    pub(super) fn note_takers(&mut self, commands: &[Command]) {
+        for (name, clusters) in moves_of(commands).flat_map(|moves| &moves.takers) {
+            let Some(taker) = self.bundles.get_mut(name).map(Arc::make_mut) else { continue };
+            for cluster in &clusters.0 {
+                if let Some(pair) = taker.goal.get(&cluster).and_then(|pair| self.pairs.pair(*pair)) {
+                    taker.note_took(pair.variant, cluster);
+                }
+            }
+        }
+    }
+
     /// What a bundle lets go of may have been handed to it by an earlier entry, and not have reached it yet. What the
     /// moves of this entry themselves hand over was weighed with them, so they come after.
     pub(super) fn let_go_along(&mut self, commands: &[Command]) {
-        for moves in
-            commands.iter().filter_map(|command| if let Command::Move(one) = command { Some(one) } else { None })
-        {
+        for moves in moves_of(commands) {
             let gone = moves.permits.iter().filter(|(_, permit, _)| permit.deletions > 0 || permit.orphan);
             let mut gone: BTreeMap<u32, Permit> = gone.map(|(cluster, permit, _)| (*cluster, permit.clone())).collect();
             // What asked to stay here does so there, too.
@@ -101,4 +112,8 @@ impl Fleet {
             self.bundles.extend(changed);
         }
     }
+}
+
+fn moves_of(commands: &[Command]) -> impl Iterator<Item = &BundleMoves> {
+    commands.iter().filter_map(|command| if let Command::Move(one) = command { Some(one) } else { None })
 }

@@ -378,6 +378,11 @@ impl Bundle {
         })
     }
 
+    /// Whether its goal is an older one than Git's, which it was taken back to.
+    pub(crate) fn goes_back(&self) -> bool {
+        self.rollout.as_ref().is_some_and(|rollout| rollout.is_back)
+    }
+
     /// What Git wants, whether it has set out or waits.
     #[must_use]
     pub fn wanted(&self) -> (&OrdMap<u32, u32>, &Guard, Option<&Arc<RolloutPolicySpec>>) {

@@ -1,16 +1,36 @@
-//! What is remembered of rollouts that others took the place of.
+//! What is remembered of releases and rollouts that others took the place of.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::{Digest, ObjectProblem, Report, Sync, limits};
 use serde::{Deserialize, Serialize};
 
-use super::{Bundle, Fleet, Release};
-use crate::command::{Pair, Seen};
+use super::{Bundle, Fleet};
+use crate::command::{Bits, Pair, Seen};
 use crate::rollout::{Rollout, Said, State, title};
 
 /// Clusters that failed and are named in a record; the rest are counted.
 pub const FAILED_NAMED_MAX: usize = 50;
+
+/// A release that was the goal once.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Release {
+    /// Its address.
+    pub release: Digest,
+    /// The commit that first brought it.
+    pub commit: String,
+    /// Its variants.
+    pub variants: BTreeSet<Digest>,
+    /// The clusters that should run each of them.
+    #[serde(default)]
+    pub clusters: BTreeMap<Digest, Bits>,
+    /// The variants with which clusters took objects over from other bundles while it was the newest.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub took: BTreeMap<Digest, Bits>,
+    /// When.
+    pub at_unix_millis: u64,
+}
 
 /// A rollout as it ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -146,13 +166,32 @@ impl Bundle {
             commit: commit.into(),
             variants: BTreeSet::new(),
             clusters: BTreeMap::new(),
+            took: BTreeMap::new(),
             at_unix_millis,
         });
+        let goes_back = self.goes_back();
         while self.releases.len() > limits::RELEASES_KEPT {
             let Some(gone) = self.releases.pop_front() else { return };
             let is_kept = |variant: &Digest| self.releases.iter().any(|release| release.variants.contains(variant));
             self.rejected.retain(|variant| !gone.variants.contains(variant) || is_kept(variant));
+            // However many commits come, what the guard holds of a way back stays held.
+            for (variant, clusters) in gone.took.into_iter().filter(|_| goes_back) {
+                clusters.0.iter().for_each(|cluster| self.note_took(variant, cluster));
+            }
         }
+    }
+
+    /// Remembers that it takes objects over from another bundle in a cluster, or may have.
+    pub(super) fn note_took(&mut self, variant: Digest, cluster: u32) {
+        if let Some(newest) = self.releases.back_mut() {
+            newest.took.entry(variant).or_default().0.insert(cluster);
+        }
+    }
+
+    /// The variants with which it took objects over from other bundles in a cluster, as far back as releases are kept.
+    pub(crate) fn took_over_with(&self, cluster: u32) -> impl Iterator<Item = Digest> {
+        let all = self.releases.iter().flat_map(|release| &release.took);
+        all.filter(move |(_, clusters)| clusters.contains(cluster)).map(|(variant, _)| *variant)
     }
 
     /// Remembers that a pair ended badly in a cluster: of each cluster as many as releases are kept, and of those that are

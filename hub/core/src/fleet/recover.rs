@@ -129,6 +129,9 @@ impl Fleet {
             if self.level >= 2 {
                 bundle.handing.0.insert(number);
             }
+            if let Some(pair) = one.run.filter(|_| self.level >= super::ROLLOUT_LEVEL) {
+                bundle.note_took(pair.variant, number);
+            }
             if stays {
                 bundle.release(number, held + 1);
             }

@@ -11,7 +11,7 @@ use super::survey::Members;
 use crate::catalog::Guard;
 use crate::check::Loss;
 use crate::command::{Bits, BundleMoves};
-use crate::fleet::{Bundle, Fleet};
+use crate::fleet::{Bundle, Fleet, ROLLOUT_LEVEL};
 use crate::rollout::{Bounds, Place, State, Step};
 
 /// How a bundle that has its turn in a cluster takes another one along. Two that wait for each other would wait for ever.
@@ -129,7 +129,8 @@ impl<'a> Draft<'a> {
 
     /// Whether what others want says what it may do, or loses.
     pub(super) fn hangs_on_others(&self) -> bool {
-        let waits = |(cluster, loss): (&u32, &Arc<Loss>)| !loss.handed.is_empty() && !self.is_free(*cluster);
+        let is_open = |loss: &Loss| !loss.handed.is_empty() || loss.counted > 0 && self.bundle.goes_back();
+        let waits = |(cluster, loss): (&u32, &Arc<Loss>)| is_open(loss) && !self.is_free(*cluster);
         !self.late.is_empty() || self.losses.iter().any(waits)
     }
 
@@ -154,8 +155,8 @@ impl<'a> Draft<'a> {
         free.map(|(cluster, loss)| (*cluster, &**loss))
     }
 
-    /// What of it moves in some clusters.
-    pub(super) fn moves(&self, hub: &Guard, clusters: &RoaringBitmap) -> BundleMoves {
+    /// What of it moves in some clusters, as replicas of a level can read it.
+    pub(super) fn moves(&self, level: u32, hub: &Guard, clusters: &RoaringBitmap) -> BundleMoves {
         let (steps, Meanwhile { mut joins, mut permits }) = (self.steps.clone(), self.meanwhile.clone());
         // Whose turn has come along with another bundle's gets the goal.
         let turned = self.free();
@@ -172,6 +173,11 @@ impl<'a> Draft<'a> {
             }
             if !loss.handed.is_empty() {
                 moves.hands.0.insert(cluster);
+            }
+            for (taker, objects) in loss.handed.iter().filter(|_| level >= ROLLOUT_LEVEL) {
+                if objects.iter().any(|one| !one.kind.is_shared()) {
+                    moves.takers.entry(taker.clone()).or_default().0.insert(cluster);
+                }
             }
             if !loss.kept.is_empty() {
                 moves.leaves.0.insert(cluster);

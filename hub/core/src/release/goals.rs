@@ -16,6 +16,7 @@ use super::variables::{Common, Layers, layers, needed_variables};
 use super::wanted::Wanted;
 use crate::catalog::spec::{BundleSpec, RolloutPolicySpec};
 use crate::catalog::{Catalog, Declared, Defect, Guard, full_name};
+use crate::command::Gap;
 use crate::select::Index;
 
 /// Defects of one kind that are spelled out for one bundle; the rest are counted.
@@ -181,6 +182,26 @@ pub fn goals_after(inputs: Inputs<'_>, hub: &Guard, last: Option<Last<'_>>) -> G
 }
 
 impl Goals {
+    /// Where a catalog may want more of clusters than these goals say.
+    #[must_use]
+    pub fn gap(&self, catalog: &Catalog, clusters: &[ClusterFacts]) -> Option<Gap> {
+        if self.held.is_empty() && catalog.boundaries.is_empty() {
+            return None;
+        }
+        let seen = clusters.iter().filter(|one| catalog.sees(&one.labels));
+        let index: Index = seen.map(|one| (one.number, &one.labels)).collect();
+        // The last good form of a declaration does not say whom the present one selects.
+        let clusters = if catalog.held.is_empty() && catalog.boundaries.is_empty() {
+            let targets =
+                self.held.keys().filter_map(|full| catalog.bundles.get(full)).flat_map(|item| &item.spec.targets);
+            targets.fold(RoaringBitmap::new(), |all, target| all | index.select(&target.selector))
+        } else {
+            index.all().clone()
+        };
+        let is_one = self.held.len() == 1 && catalog.boundaries.is_empty();
+        Some(Gap { clusters: clusters.into(), only: self.held.keys().next().filter(|_| is_one).cloned() })
+    }
+
     /// Former bundles whose successor is held stay: nobody is there who could take over what they own.
     pub fn await_successors(&mut self, catalog: &Catalog) {
         let held = self.held.keys().filter_map(|full| Some((full, catalog.bundles.get(full)?)));

@@ -6,8 +6,8 @@ use proto_model::{Health, Sync, time};
 
 use super::turn::Turns;
 use super::{BundleView, Connection, Defect, Memory, Place};
-use crate::check;
-use crate::command::Quarantine;
+use crate::check::{self, Doubt};
+use crate::command::{Gap, Quarantine};
 use crate::fleet::{Cluster, Fleet, Leaving};
 
 /// A stated reason why a cluster is not at its goal.
@@ -374,6 +374,8 @@ fn of_guard(fleet: &Fleet, memory: &impl Memory, place: &Place<'_>, since: u64) 
         0 => String::new(),
         stay => format!("; {stay} more stay or go over to another bundle"),
     };
+    let doubt = check::doubt(fleet, memory, (place.full, bundle), number, &loss);
+    let doubt = doubt.map(|doubt| format!("{}. Or ", in_doubt(place, doubt, them))).unwrap_or_default();
     let approved = if check::is_approved(bundle, number) { " (approved)" } else { "" };
     Hold {
         objects: loss.objects.iter().take(OBJECTS_SHOWN).map(ToString::to_string).collect(),
@@ -382,10 +384,42 @@ fn of_guard(fleet: &Fleet, memory: &impl Memory, place: &Place<'_>, since: u64) 
             HoldKind::Guard,
             Some(since),
             format!(
-                "the deletion guard holds it{approved}: {total} {objects} would go{all}{asks}{stay}; look at {them}, \
+                "the deletion guard holds it{approved}: {total} {objects} would go{all}{asks}{stay}; {doubt}look at {them}, \
                  then run `drover rollout approve {} --deletions`",
                 place.full
             ),
         )
+    }
+}
+
+/// Why what would go may still be wanted, and how to keep it.
+fn in_doubt(place: &Place<'_>, doubt: Doubt<'_>, them: &str) -> String {
+    let name = place.full;
+    match doubt {
+        Doubt::Unrendered(Gap { only: Some(other), .. }) => {
+            format!(
+                "bundle {other} may name {them} now, which shows once that is rendered; `drover status` says why it is not"
+            )
+        }
+        Doubt::Unrendered(_) => format!(
+            "another bundle may name {them} now, which shows once all of its source are rendered; `drover status` says why they are not"
+        ),
+        Doubt::WantedAgain(object) => {
+            format!(
+                "a newer commit names {object} again, and `drover rollout supersede {name}` goes on with that at once"
+            )
+        }
+        Doubt::TakenOver(object) => {
+            let unpin = place.bundle.pinned.as_ref().map(|_| format!("`drover rollback {name} --unpin` and "));
+            format!(
+                "{object} may have come from another bundle. To keep it, revert the commit that brought it, or \
+                 commit a fix and run {}`drover rollout supersede {name}`",
+                unpin.unwrap_or_default()
+            )
+        }
+        Doubt::WantedOf(object, other) => format!(
+            "{object} goes over to bundle {other} once that follows Git; see why it does not with `drover explain {} {other}`",
+            place.cluster
+        ),
     }
 }

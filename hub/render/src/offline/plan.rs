@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use hub_core::catalog::{Defect, Guard};
 use hub_core::check::{self, Identities, Loss};
+use hub_core::command::Gap;
 use hub_core::fleet::Bundle;
 use hub_core::release::{BundleGoals, PairContent};
 use proto_model::difference::{self, Field};
@@ -105,11 +106,12 @@ pub fn plan(before: &Offline, after: &Offline) -> Plan {
     };
     let (was_of, is_of) = (Owners::of(before), Owners::of(after));
     let bundles: BTreeSet<&String> = before.goals.bundles.keys().chain(after.goals.bundles.keys()).collect();
+    let gap = after.goals.gap(&after.catalog, &after.clusters);
     for bundle in bundles {
         // What is held stays as it is.
         if !after.goals.held.contains_key(bundle) && !after.goals.awaited.contains_key(bundle) {
             let kept = &plan.clusters_removed;
-            let compare = Compare { before, after, bundle, kept, was_of: &was_of, is_of: &is_of };
+            let compare = Compare { before, after, bundle, kept, gap: gap.as_ref(), was_of: &was_of, is_of: &is_of };
             compare.run(&mut plan.changes, &mut plan.holds);
         }
     }
@@ -126,6 +128,8 @@ struct Compare<'a> {
     bundle: &'a str,
     /// Clusters that are no longer declared.
     kept: &'a [String],
+    /// What is not known of `after`.
+    gap: Option<&'a Gap>,
     was_of: &'a Owners<'a>,
     is_of: &'a Owners<'a>,
 }
@@ -241,7 +245,12 @@ impl<'a> Compare<'a> {
         let by_number: BTreeMap<u32, (&str, &Arc<Loss>)> =
             losses.iter().filter_map(|(name, loss)| Some((*numbers.get(name)?, (*name, loss)))).collect();
         let only = by_number.iter().map(|(number, (_, loss))| (*number, Arc::clone(loss))).collect();
-        let held = check::guarded(&bundle, &Guard::default(), &only, 0);
+        let mut held = check::guarded(&bundle, &Guard::default(), &only, 0);
+        if let Some(gap) = self.gap {
+            let open = self.after.clusters.iter().filter(|one| gap.clusters.contains(one.number));
+            let losing = open.filter(|one| losses.get(&*one.name).is_some_and(|loss| loss.counted > 0));
+            held.extend(losing.filter_map(|one| numbers.get(&*one.name)));
+        }
         let held = held.iter().filter_map(|number| by_number.get(number));
         let mut by_kind: BTreeMap<bool, GuardHold> = BTreeMap::new();
         for (name, loss) in held {

@@ -189,7 +189,7 @@ impl Publisher {
             Ok(Said::Declaration(command)) => {
                 // The goals come once the clusters have their numbers.
                 self.under_way = Some((source, 1));
-                Ok(Some(vec![command]))
+                Ok(Some(vec![*command]))
             }
             Ok(Said::Goals { mut commands, missing, made }) => {
                 self.dirty.remove(&source);
@@ -344,7 +344,7 @@ struct Made {
 
 /// What a source has to say.
 enum Said {
-    Declaration(Command),
+    Declaration(Box<Command>),
     /// With what is to be rendered before these are whole.
     Goals {
         commands: Vec<Command>,
@@ -363,7 +363,7 @@ fn say(
 ) -> Result<Said, String> {
     let declared = head.catalog.clusters.iter().map(|(name, cluster)| (name.clone(), cluster.labels.clone())).collect();
     if let Some(command) = publish::declare(fleet, &head.source, &declared) {
-        return Ok(Said::Declaration(command));
+        return Ok(Said::Declaration(Box::new(command)));
     }
     // Whether a cluster has room is told from all bundles together, where there are that many.
     let fresh = head.catalog.bundles.keys().filter(|name| !fleet.bundles.contains_key(*name)).count();
@@ -387,7 +387,7 @@ fn say(
     defects.dedup();
     let wrong = defects.iter().filter(|defect| !defect.note).count();
     let defects = Defects::of(defects, before.as_ref(), unix_millis()).with_notes(made.head.notes.clone());
-    let wanted = store(&made.head, goals, &defects, bodies).map_err(|error| error.to_string())?;
+    let wanted = store(&made, goals, &defects, bodies).map_err(|error| error.to_string())?;
     let mut commands = rendered(fleet, &made.head);
     commands.extend(publish::publish(fleet, &wanted));
     drop(common);
@@ -433,7 +433,9 @@ fn rendered(fleet: &Fleet, prepared: &Prepared) -> Vec<Command> {
 }
 
 /// Stores the bodies that the goals name, and gives what to publish.
-fn store(prepared: &Prepared, goals: Goals, defects: &Defects, bodies: &Bodies) -> Result<Head, hub_store::StoreError> {
+fn store(made: &Made, goals: Goals, defects: &Defects, bodies: &Bodies) -> Result<Head, hub_store::StoreError> {
+    let prepared = &made.head;
+    let gap = goals.gap(&prepared.catalog, &made.clusters);
     // Writing plain lists to memory has no way to fail; an empty body would not decode.
     let defects = serde_json::to_vec(defects).unwrap_or_default();
     let defects_digest = Digest::of(&defects);
@@ -462,6 +464,7 @@ fn store(prepared: &Prepared, goals: Goals, defects: &Defects, bodies: &Bodies) 
         bundles,
         // What is the same stays what it is as well.
         held: goals.held.into_keys().chain(goals.same).chain(goals.awaited.into_keys()).collect(),
+        gap,
     })
 }
 

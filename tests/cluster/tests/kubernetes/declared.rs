@@ -14,6 +14,8 @@ fn what_git_asks_for_is_what_the_cluster_sees() -> Result<()> {
     let site = Site::joined(Options::bare("declared"))?;
     a_renamed_bundle_keeps_its_objects(&site)?;
     an_object_waits_for_an_heir_that_is_held_back(&site)?;
+    a_rollback_of_the_heir_deletes_nothing_that_it_took_over(&site)?;
+    an_object_waits_for_an_heir_with_a_defect(&site)?;
     an_object_has_one_owner(&site)?;
     adoption_goes_as_far_as_the_bundle_says(&site)?;
     an_orphaning_bundle_leaves_its_objects(&site)?;
@@ -82,6 +84,37 @@ fn an_object_waits_for_an_heir_that_is_held_back(site: &Site) -> Result<()> {
     site.wait_explained("main/giver", &["drover rollback main/heir --unpin"])?;
     site.fleet.drover(&["rollback", "heir", "--unpin", "--reason", "meant"])?;
     site.fleet.wait_settled(&commit)?;
+    let after = live(site, "giver")?;
+    ensure!(after["metadata"]["uid"] == before["metadata"]["uid"], "it was made anew");
+    ensure_no_manager(&after, "drover/main/giver")
+}
+
+fn a_rollback_of_the_heir_deletes_nothing_that_it_took_over(site: &Site) -> Result<()> {
+    let before = live(site, "giver")?;
+    site.fleet.drover(&["rollback", "heir", "--reason", "meant"])?;
+    site.wait_explained("main/heir", &["would go: ConfigMap giver/config", "may have come from another bundle"])?;
+    site.fleet.repo.git(&["mv", "heir/all.yaml", "giver/all.yaml"])?;
+    // What was rolled back before would stay back.
+    site.write("heir/own.yaml", &config_map("heir", "3"))?;
+    let commit = site.fleet.repo.commit("the object goes back")?;
+    fleet::wait_for("the giver to have it", || {
+        Ok(ensure_no_manager(&live(site, "giver")?, "drover/main/heir").is_ok())
+    })?;
+    site.fleet.drover(&["rollback", "heir", "--unpin", "--reason", "meant"])?;
+    site.fleet.wait_settled(&commit)?;
+    ensure!(live(site, "giver")?["metadata"]["uid"] == before["metadata"]["uid"], "it was made anew");
+    Ok(())
+}
+
+fn an_object_waits_for_an_heir_with_a_defect(site: &Site) -> Result<()> {
+    let before = live(site, "giver")?;
+    site.bundle("spoilt", "  namespace: giver\n")?;
+    site.write("spoilt/bad.yaml", "no: manifest\n")?;
+    site.fleet.repo.git(&["mv", "giver/all.yaml", "spoilt/all.yaml"])?;
+    site.fleet.repo.commit("an object goes over to what can't be rendered")?;
+    site.wait_explained("main/giver", &["would go: ConfigMap giver/config", "bundle main/spoilt may name it"])?;
+    site.remove("spoilt/bad.yaml")?;
+    site.settle("mended")?;
     let after = live(site, "giver")?;
     ensure!(after["metadata"]["uid"] == before["metadata"]["uid"], "it was made anew");
     ensure_no_manager(&after, "drover/main/giver")

@@ -25,6 +25,7 @@ fn hub() -> (Hub, Vec<Entry>) {
         held: vec![(4, crate::command::Bits([1].into()))],
         stays: crate::command::Bits([1].into()),
         hands: crate::command::Bits([0].into()),
+        takers: [("main/web".into(), crate::command::Bits([0].into()))].into(),
         leaves: crate::command::Bits([0].into()),
         joins: Vec::new(),
         steps: vec![crate::rollout::Step::End],

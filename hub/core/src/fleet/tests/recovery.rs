@@ -140,3 +140,21 @@ fn a_session_that_is_over_says_nothing() {
     let again = Entry { parent: hub.fleet.revision, at_unix_millis: 0, commands: vec![Command::Operator(again)] };
     assert!(hub.fleet.apply(&again).is_err_and(|refused| refused.to_string().contains("nothing is held")));
 }
+
+#[test]
+fn what_came_while_the_hub_was_lost_may_have_been_taken_over_however_many_commits_follow() {
+    let (mut paced, _) = rollout::Paced::new(r#"{"waves": [{"maxConcurrent": 1}]}"#);
+    let to = paced.hub.bundle("web").release;
+    paced.hub.fleet = paced.hub.fleet.clone().recovered(paced.hub.now + 5_000);
+    let more = paced.publish("c2", 3);
+    for cluster in ["a", "b", "c"] {
+        let told = recounted(&paced.hub, cluster, vec![counted("web", more)], &[]);
+        paced.hub.waiting.push(Command::Recount(told));
+    }
+    resume(&mut paced.hub);
+    paced.order(crate::command::Order::RollBack { to }).unwrap();
+    for objects in (4..).take(limits::RELEASES_KEPT + 2) {
+        assert_eq!((paced.have(more).len(), paced.hub.bundle("web").held.len()), (3, 3), "{objects}");
+        paced.publish(&format!("c{objects}"), objects);
+    }
+}
