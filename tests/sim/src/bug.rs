@@ -64,6 +64,10 @@ pub enum Bug {
     NobodyAsked,
     /// Once the hub is gone, a spoke is told nothing of its cluster any more.
     BlindAlone,
+    /// A head is published as whole though a bundle of it is not rendered.
+    GapUntold,
+    /// Bundles do not remember that they took objects over.
+    TakersForgotten,
 }
 
 impl Bug {
@@ -99,5 +103,7 @@ impl Bug {
         Self::WavesIgnored,
         Self::NobodyAsked,
         Self::BlindAlone,
+        Self::GapUntold,
+        Self::TakersForgotten,
     ];
 }

@@ -135,6 +135,8 @@ counted! {
         BundleEmptied,
         /// A commit gave a bundle another name.
         BundleRenamed,
+        /// A commit left a bundle that can't be rendered.
+        BundleSpoiled,
         /// A commit changed the settings of a bundle.
         SettingsChanged,
         /// A commit changed a variable.

@@ -127,7 +127,7 @@ fn late_entry() {
 
 #[test]
 fn session_ignored() {
-    is_found(Bug::SessionIgnored, "liveness");
+    is_found_from(200, Bug::SessionIgnored, "liveness");
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn windows_turned() {
 
 #[test]
 fn retried_by_itself() {
-    is_found_from(200, Bug::RetriedByItself, "back");
+    is_found(Bug::RetriedByItself, "back");
 }
 
 #[test]
@@ -176,7 +176,17 @@ fn blind_alone() {
 }
 
 #[test]
+fn gap_untold() {
+    is_found(Bug::GapUntold, "guard");
+}
+
+#[test]
+fn takers_forgotten() {
+    is_found(Bug::TakersForgotten, "guard");
+}
+
+#[test]
 fn every_bug_has_its_test() {
     // Counted by hand above: a bug that is added here needs a test of its own.
-    assert_eq!(Bug::ALL.len(), 30);
+    assert_eq!(Bug::ALL.len(), 32);
 }

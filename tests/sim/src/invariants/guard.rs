@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use hub_core::catalog::Guard;
 use hub_core::command::{Act, Command, Deed, Entry, Pair};
 use hub_core::fleet::{Cluster, Fleet};
+use hub_core::publish;
 use proto_model::variant::OnRemoval;
 use proto_model::{Identity, limits};
 
@@ -37,6 +38,10 @@ struct Memory {
     approved: BTreeSet<Approval>,
     /// By bundle and cluster: the hour, and how many objects went without an operator's word.
     gone: BTreeMap<(String, u32), Vec<(u64, u64)>>,
+    /// By commit: the bundle that the hub could not render, and what it names.
+    unrendered: BTreeMap<String, (String, publish::Wanted)>,
+    /// By bundle and cluster: what it has that came from another bundle.
+    taken: BTreeMap<(String, u32), BTreeSet<Identity>>,
 }
 
 /// One change of what a cluster is assigned of a bundle.
@@ -50,6 +55,8 @@ struct Change<'a> {
     after: BTreeSet<Identity>,
     /// What of `before` asks for somebody's word before it goes.
     confirmed: BTreeSet<Identity>,
+    /// What goes over, and to which bundle.
+    handed: Vec<(String, Identity)>,
 }
 
 impl Memory {
@@ -58,7 +65,9 @@ impl Memory {
         let mut is_news = false;
         for change in changes(before, after, &recounted(entry), bodies) {
             goes_over_instead(&change, before, bodies)?;
+            self.is_not_on_its_way(&change, before, bodies)?;
             is_news |= self.judge(&change, hour)?;
+            self.follow_objects(change, bodies);
         }
         // What went before may have been allowed when the fleet was larger.
         if is_news {
@@ -86,6 +95,43 @@ impl Memory {
             self.in_force.insert(name.clone(), bundle.goal_guard.clone());
         }
         Ok(())
+    }
+
+    /// Rule 11 where the hub can't simply wait: only somebody's word deletes what the head names of any bundle, rendered or not.
+    /// A way back may delete what its bundle brought itself.
+    fn is_not_on_its_way(&self, change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -> Result<(), String> {
+        let Change { bundle: name, cluster, goal, .. } = *change;
+        if self.approved.contains(&(name.to_owned(), cluster, goal)) {
+            return Ok(());
+        }
+        let known =
+            fleet.bundles.iter().map(|(whose, one)| (whose, fleet.pair_of(one.wanted().0.get(&cluster).copied())));
+        let heads = fleet.sources.values().filter_map(|source| self.unrendered.get(&source.head.as_ref()?.commit));
+        let there = |one: &publish::Wanted| Some(one.goal.iter().find(|(_, on)| on.contains(cluster))?.0);
+        let wanted: Vec<_> = known.chain(heads.map(|(whose, one)| (whose, there(one)))).collect();
+        let taken = self.taken.get(&(name.to_owned(), cluster));
+        for one in change.before.difference(&change.after) {
+            let names_it = |pair: Pair| bodies.of_pair(&pair).is_some_and(|all| all.contains_key(one));
+            let by: Vec<&str> =
+                wanted.iter().filter(|(_, pair)| pair.is_some_and(names_it)).map(|(by, _)| by.as_str()).collect();
+            let is_own = goes_back(fleet, name) && by.contains(&name) && taken.is_none_or(|taken| !taken.contains(one));
+            if !by.is_empty() && !is_own {
+                return Err(format!(
+                    "{one} of {name} is deleted in cluster {cluster} without a word, and {by:?} name it"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn follow_objects(&mut self, change: Change<'_>, bodies: &Bodies) {
+        if let Some(taken) = self.taken.get_mut(&(change.bundle.to_owned(), change.cluster)) {
+            let named = change.goal.and_then(|pair| bodies.of_pair(&pair));
+            taken.retain(|one| named.as_ref().is_some_and(|named| named.contains_key(one)));
+        }
+        for (taker, one) in change.handed {
+            self.taken.entry((taker, change.cluster)).or_default().insert(one);
+        }
     }
 
     /// Whether anything goes without an operator's word.
@@ -148,7 +194,7 @@ impl Memory {
 /// older rollout first. A way back waits for nothing newer.
 fn goes_over_instead(change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -> Result<(), String> {
     let Change { bundle: name, cluster, .. } = *change;
-    let is_back = fleet.bundles.get(name).and_then(|one| one.rollout.as_ref()).is_some_and(|one| one.is_back);
+    let is_back = goes_back(fleet, name);
     for (other, bundle) in fleet.bundles.iter().filter(|(other, _)| *other != name) {
         let goal = if is_back { &bundle.goal } else { bundle.wanted().0 };
         let wanted = fleet.pair_of(goal.get(&cluster).copied()).and_then(|pair| bodies.of_pair(&pair));
@@ -158,6 +204,10 @@ fn goes_over_instead(change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -> Res
         }
     }
     Ok(())
+}
+
+fn goes_back(fleet: &Fleet, bundle: &str) -> bool {
+    fleet.bundles.get(bundle).and_then(|one| one.rollout.as_ref()).is_some_and(|one| one.is_back)
 }
 
 fn lately(list: &[(u64, u64)], hour: u64) -> u64 {
@@ -200,12 +250,15 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
             if was != is {
                 let (before, mut now) = (identities(was), identities(is));
                 let (kept, confirmed) = careful(bodies, was, is.is_none());
-                now.extend(kept);
-                for (_, other) in after.bundles.iter().filter(|(other, _)| *other != name) {
+                let mut handed = Vec::new();
+                for (taker, other) in after.bundles.iter().filter(|(other, _)| *other != name) {
                     let there = identities(after.assigned(other, *cluster));
+                    let over = before.intersection(&there).filter(|one| !now.contains(one));
+                    handed.extend(over.map(|one| (taker.clone(), one.clone())));
                     now.extend(before.intersection(&there).cloned());
                 }
-                out.push(Change { bundle: name, cluster: *cluster, goal: is, before, after: now, confirmed });
+                now.extend(kept);
+                out.push(Change { bundle: name, cluster: *cluster, goal: is, before, after: now, confirmed, handed });
             }
         }
     }
@@ -230,7 +283,8 @@ impl Invariant for GuardHolds {
 
     fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Published { commit, guards } => {
+            Seen::Published { commit, guards, unrendered } => {
+                self.now.unrendered.extend(unrendered.map(|one| ((*commit).to_owned(), one.clone())));
                 self.now.heads.insert((*commit).to_owned(), (*guards).clone());
                 Ok(())
             }

@@ -105,6 +105,8 @@ pub enum Seen<'a> {
         commit: &'a str,
         /// By full name of the bundle.
         guards: &'a BTreeMap<String, Guard>,
+        /// A bundle that can't be rendered, and what the hub would have learned of it.
+        unrendered: Option<&'a (String, hub_core::publish::Wanted)>,
     },
     /// An operator let a deletion go.
     Approved {

@@ -5,7 +5,7 @@ use proto_model::Wishes;
 use proto_model::variant::Adopt;
 use proto_model::wishes::{Prune, Replace};
 
-use super::{Bundle, Item, Key, Labels, Repo, Sort, policy};
+use super::{Bundle, Content, Item, Key, Labels, Repo, Sort, policy};
 use crate::counts::{Counts, Event};
 use crate::rng::Rng;
 
@@ -18,6 +18,7 @@ impl Repo {
         let before = self.content.clone();
         let event = self.change(rng);
         self.tidy();
+        self.spoil(&before, event, rng, counts);
         self.commits += 1;
         self.past.push(before);
         if self.past.len() > 3 {
@@ -25,6 +26,17 @@ impl Repo {
         }
         counts.event(event);
         event
+    }
+
+    /// A bundle that a commit adds to may not render any more; a later commit mends it.
+    fn spoil(&mut self, before: &Content, event: Event, rng: &mut Rng, counts: &mut Counts) {
+        self.defective.take_if(|name| !self.content.bundles.contains_key(name) || rng.chance(400));
+        let had = |name: &String| before.bundles.get(name).map_or(0, |bundle| bundle.items.len());
+        let grown = self.content.bundles.iter().find(|(name, bundle)| bundle.items.len() > had(name));
+        if let Some((name, _)) = grown.filter(|_| rng.chance(if event == Event::ObjectMoved { 300 } else { 50 })) {
+            self.defective = Some(name.clone());
+            counts.event(Event::BundleSpoiled);
+        }
     }
 
     fn change(&mut self, rng: &mut Rng) -> Event {

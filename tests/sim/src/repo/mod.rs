@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use hub_core::catalog::spec::RolloutPolicySpec;
 use hub_core::catalog::{Guard, GuardSpec};
-use hub_core::command::Pair;
+use hub_core::command::{Gap, Pair};
 use hub_core::publish;
 use proto_model::variant::{APPLY_RULES, Adopt, Binds, Dependency, Drift, Ignore, OnRemoval, Until};
 use proto_model::{Digest, Settings, Value, Variables, Wishes};
@@ -66,6 +66,8 @@ pub(crate) struct Bundle {
 #[derive(Debug)]
 pub(crate) struct Repo {
     pub(crate) content: Content,
+    /// The bundle that can't be rendered at the head.
+    defective: Option<String>,
     /// Earlier contents, for reverts.
     past: Vec<Content>,
     commits: u64,
@@ -82,7 +84,7 @@ pub(crate) struct Member {
 impl Repo {
     pub(crate) fn new(rng: &mut Rng, clusters: u64) -> Self {
         let content = Content::default();
-        let mut repo = Self { content, past: Vec::new(), commits: 0, counter: 0 };
+        let mut repo = Self { content, defective: None, past: Vec::new(), commits: 0, counter: 0 };
         for n in 0..clusters {
             let name = format!("c{n}");
             let tier = if n % 2 == 0 { "a" } else { "b" };
@@ -150,6 +152,15 @@ impl Repo {
         }
     }
 
+    /// Takes out of a head what the hub can't render, and gives it.
+    pub(crate) fn withhold(&self, head: &mut publish::Head) -> Option<(String, publish::Wanted)> {
+        let (name, wanted) = head.bundles.remove_entry(&full(self.defective.as_ref()?))?;
+        let clusters: RoaringBitmap = wanted.goal.iter().flat_map(|(_, clusters)| clusters).collect();
+        head.gap = Some(Gap { clusters: clusters.into(), only: Some(name.clone()) });
+        head.held.insert(name.clone());
+        Some((name, wanted))
+    }
+
     fn variables(&self, bundle: &Bundle, cluster: &str, bodies: &mut Bodies) -> Digest {
         let (site, shard) = self.content.variables.get(cluster).copied().unwrap_or_default();
         let text = |value: String| Value::Text(value);
@@ -196,8 +207,9 @@ impl Repo {
         items.filter(|(key, _)| is_plain(key)).map(|(key, item)| item.manifest(key, false)).collect()
     }
 
-    /// Identities that more than one bundle names, for which the last bundle gives way.
-    pub(crate) fn resolve_doubles(&mut self) {
+    /// All renders again, and of bundles that name the same identity the last gives way.
+    pub(crate) fn mend(&mut self) {
+        self.defective = None;
         let mut seen = BTreeSet::new();
         for bundle in self.content.bundles.values_mut() {
             bundle.items.retain(|key, _| key.sort.is_shared() || seen.insert(key.clone()));

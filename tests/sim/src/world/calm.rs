@@ -10,7 +10,7 @@ impl World {
     pub fn calm_down(&mut self) {
         self.is_rough = false;
         self.tell(|| "-- faults stop".to_owned());
-        self.repo.resolve_doubles();
+        self.repo.mend();
         for name in self.clusters() {
             if let Some(site) = self.sites.get_mut(&name) {
                 let all: Vec<_> = site.state.identities().cloned().collect();

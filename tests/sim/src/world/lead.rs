@@ -12,7 +12,7 @@ use hub_core::plan;
 use hub_core::publish;
 use proto_model::Report;
 
-use super::sabotage::{ask_nobody, forgetful, go_on, move_all, move_suspended, retries, run_ahead};
+use super::sabotage::{ask_nobody, forget_takers, forgetful, go_on, move_all, move_suspended, retries, run_ahead};
 use super::{Happening, World};
 use crate::bug::Bug;
 use crate::counts::{Event, Fault};
@@ -178,6 +178,7 @@ impl World {
             Some(Bug::SuspendedMoved) => move_suspended(&node.fleet, &mut next.entry),
             Some(Bug::BudgetIgnored) => go_on(&node.fleet, &mut next.entry),
             Some(Bug::WavesIgnored) => run_ahead(&node.fleet, &mut next.entry),
+            Some(Bug::TakersForgotten) => forget_takers(&mut next.entry),
             Some(Bug::NobodyAsked) => ask_nobody(&node.fleet, &mut next.entry),
             _ => {}
         }
@@ -397,6 +398,8 @@ impl World {
         if self.bug == Some(Bug::GuardSkipped) {
             head.bundles.values_mut().for_each(|wanted| wanted.guard = no_guard());
         }
+        let unrendered = self.repo.withhold(&mut head);
+        head.gap.take_if(|_| self.bug == Some(Bug::GapUntold));
         let commands = publish::publish(fleet, &head);
         if commands.is_empty() {
             lead.published = Some((commit, fleet.revision));
@@ -406,7 +409,7 @@ impl World {
         commands.into_iter().for_each(|command| lead.push(command));
         let (commit, guards) = (head.commit, self.repo.guards());
         self.tell(|| format!("hub: publishes commit {}", commit.trim_start_matches('0')));
-        self.see(&Seen::Published { commit: &commit, guards: &guards });
+        self.see(&Seen::Published { commit: &commit, guards: &guards, unrendered: unrendered.as_ref() });
         self.wake_hub();
     }
 

@@ -93,6 +93,15 @@ pub(super) fn go_on(fleet: &Fleet, entry: &mut Entry) {
     }
 }
 
+/// Moves do not say who takes objects over.
+pub(super) fn forget_takers(entry: &mut Entry) {
+    for command in &mut entry.commands {
+        if let Command::Move(moves) = command {
+            moves.takers.clear();
+        }
+    }
+}
+
 /// Fleet as it would be if what was cut short were never looked at again.
 pub(super) fn forgetful(fleet: &Fleet) -> Fleet {
     let mut fleet = fleet.clone();
