@@ -238,7 +238,7 @@ impl Agent {
 
     pub(super) fn mark_busy(&mut self, name: &str, identity: &Identity, is_started: bool) -> bool {
         if is_started && let Some(slot) = self.slot_mut(name, identity) {
-            slot.is_busy = true;
+            (slot.is_busy, slot.is_overtaken) = (true, false);
         }
         is_started
     }

@@ -61,7 +61,7 @@ impl Agent {
             }
             return None;
         }
-        (slot.look, slot.is_looked_at) = (false, true);
+        (slot.look, slot.is_looked_at) = (std::mem::take(&mut slot.is_overtaken), true);
         slot.take_sight(Seen::of(&live, &manager, &slot.sight, &checks));
         let before = slot.trouble.take();
         // Why something is still there is known until it is judged anew.

@@ -92,7 +92,7 @@ impl Agent {
                     }
             },
             |slot| {
-                slot.seen_in = Some(run);
+                (slot.seen_in, slot.is_overtaken) = (Some(run), slot.is_busy);
                 look_now(slot);
             },
         );

@@ -31,6 +31,8 @@ pub(super) struct Slot {
     pub(super) seen_in: Option<u32>,
     /// Something happened that only a look can tell.
     pub(super) look: bool,
+    /// It did while a request was under way, whose answer may be older.
+    pub(super) is_overtaken: bool,
     /// Whether a dry-run of what is wanted found nothing against it, or could not tell.
     pub(super) is_rehearsed: bool,
     /// When to look at it without a reason, where it may not be watched.

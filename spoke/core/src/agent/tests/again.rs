@@ -230,3 +230,20 @@ fn what_was_made_anew_is_not_deleted_again_because_the_answer_was_lost() {
     world.pass(60_000);
     assert_eq!((world.deletes().len(), world.look_at("migrate").uid), (1, made));
 }
+
+#[test]
+fn a_deletion_that_is_told_before_the_answer_to_an_earlier_look_is_put_right() {
+    let mut world = World::new();
+    world.assign("main/web", Settings::default(), &[config("a", "1")]);
+    world.pass(5_000);
+    world.is_held = true;
+    let live = world.look_at("a");
+    world.step(Event::Observed(Observation::Gone { identity: live.identity, uid: live.uid }));
+    let look = world.held.pop_front().expect("a look");
+    let answer = world.carry_out(look);
+    world.destroy("a");
+    answer.into_iter().for_each(|event| world.step(event));
+    world.release();
+    world.pass(5_000);
+    assert_eq!(world.things.len(), 1);
+}
