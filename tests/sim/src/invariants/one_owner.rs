@@ -38,7 +38,9 @@ impl OneOwner {
     ) -> Result<(), String> {
         if let Op::Apply { manifest, dry_run: true, .. } = op {
             let uid = live.pointer("/metadata/uid").and_then(Json::as_str);
-            let is_alike = live.get("data") == manifest.get("data");
+            // What a bundle ignores is not in what it sends.
+            let mut sent = manifest["data"].as_object().into_iter().flatten();
+            let is_alike = sent.all(|(key, value)| live["data"][key] == *value);
             self.alike.extend(uid.filter(|_| is_alike).map(str::to_owned));
         }
         let Op::Apply { manager, dry_run: false, .. } = op else { return Ok(()) };
