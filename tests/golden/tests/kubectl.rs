@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Deserializer, Value as Json};
-use tests_tools::{Program, ensure as ensure_tools};
+use tests_tools::{Program, tools};
 
 const MARK: &str = "tests.drover.dev/read-by";
 
@@ -86,7 +86,7 @@ fn same(a: &Json, b: &Json) -> bool {
 
 #[test]
 fn yaml_reads_as_kubectl_reads_it() -> Result<()> {
-    let kubectl = ensure_tools()?.program(Program::Kubectl);
+    let kubectl = tools::program(Program::Kubectl)?;
     let (mut compared, mut refused, mut wrong) = (0, 0, Vec::new());
     for file in files()? {
         let name = file.display();

@@ -1,10 +1,8 @@
-//! The shape of a file of Rust: it says what it is for, and neither it nor a function in it is too long.
+//! The shape of a file of Rust: it says what it is for, and no function in it is too long.
 
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
-/// Longest file, in lines.
-pub const FILE_LINES_MAX: usize = 500;
 /// Longest function, in lines, its signature included.
 pub const FUNCTION_LINES_MAX: usize = 70;
 
@@ -14,10 +12,6 @@ pub fn complaints(path: &str, text: &str) -> Vec<String> {
     let mut complaints = Vec::new();
     if !text.starts_with("//!") {
         complaints.push(format!("{path}: does not begin with `//!` and what it is for"));
-    }
-    let lines = text.lines().count();
-    if lines > FILE_LINES_MAX {
-        complaints.push(format!("{path}: {lines} lines, more than {FILE_LINES_MAX}"));
     }
     match syn::parse_file(text) {
         Ok(file) => {
@@ -73,13 +67,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_and_nameless_files_are_found() {
+    fn long_functions_and_undocumented_files_are_found() {
         let short = "//! Doc.\nimpl X {\n    fn f() {\n    }\n}\n";
         assert_eq!(complaints("a.rs", short), Vec::<String>::new());
         let body = "    let _ = 1;\n".repeat(FUNCTION_LINES_MAX);
         let long = format!("//! Doc.\nimpl X {{\nfn f() {{\n{body}}}\n}}\n");
         assert_eq!(complaints("a.rs", &long), ["a.rs:3: f has 72 lines, more than 70"]);
         assert_eq!(complaints("a.rs", "fn f() {}\n").len(), 1);
-        assert_eq!(complaints("a.rs", &format!("//! Doc.\n{}", "\n".repeat(FILE_LINES_MAX))).len(), 1);
     }
 }

@@ -9,7 +9,7 @@ fn crates_use_only_what_lies_below_them() -> Result<()> {
 }
 
 #[test]
-fn files_and_functions_are_short_and_say_what_they_are_for() -> Result<()> {
+fn functions_are_short_and_files_say_what_they_are_for() -> Result<()> {
     let complaints: Vec<String> = tree::files()?
         .iter()
         .filter(|file| file.is_rust())

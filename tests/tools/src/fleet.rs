@@ -14,7 +14,7 @@ use crate::process::{self, Process};
 use crate::tools::{self, Program};
 
 /// How long a test waits for something that must happen.
-pub const WAIT: Duration = Duration::from_secs(300);
+pub const WAIT: Duration = Duration::from_secs(150);
 /// Between the first questions, each of which is a run of a program.
 const POLL_MIN: Duration = Duration::from_millis(50);
 /// Between the last ones.
@@ -52,6 +52,14 @@ pub fn program(name: &str) -> Result<PathBuf> {
     let program = folder.join(name);
     ensure!(program.is_file(), "{} is missing: run `make build` first", program.display());
     Ok(program)
+}
+
+/// The folder of the programs that were built beside the test.
+///
+/// # Errors
+/// They were not built.
+pub fn programs_dir() -> Result<PathBuf> {
+    Ok(program("drover-hub")?.with_file_name(""))
 }
 
 /// Runs a program to its end; what it printed is the answer.
@@ -170,6 +178,8 @@ pub struct Fleet {
     hub_args: Vec<String>,
     hub_env: Vec<(String, String)>,
     renderers: Vec<String>,
+    programs: PathBuf,
+    env: Vec<(String, String)>,
     starts: usize,
     dir: tempfile::TempDir,
 }
@@ -188,6 +198,18 @@ impl Fleet {
     /// # Errors
     /// As [`Fleet::new`], and those of `address`.
     pub fn found(address: impl FnOnce(&Path) -> Result<String>) -> Result<Self> {
+        Self::init(&programs_dir()?, address)
+    }
+
+    /// Like [`Fleet::new`], with the programs of another release.
+    ///
+    /// # Errors
+    /// A program is missing or fails.
+    pub fn with_programs(programs: &Path) -> Result<Self> {
+        Self::init(programs, |_| Ok("127.0.0.1:0".to_owned()))
+    }
+
+    fn init(programs: &Path, address: impl FnOnce(&Path) -> Result<String>) -> Result<Self> {
         let dir = tempfile::tempdir().context("cannot make a temporary folder")?;
         let repo = Repo::new(dir.path().join("source"))?;
         repo.write("rollout.drover.yaml", AT_ONCE)?;
@@ -200,14 +222,34 @@ impl Fleet {
             hub_args: Vec::new(),
             hub_env: Vec::new(),
             renderers: Vec::new(),
+            programs: programs.to_owned(),
+            env: Vec::new(),
             starts: 0,
             dir,
         };
-        let mut init = Command::new(program("drover-hub")?);
+        let mut init = fleet.command("drover-hub");
         init.args(["init", "--advertise", &address(&fleet.hub_dir())?, "--dir"]).arg(fleet.hub_dir());
         init.arg("--context").arg(fleet.context());
         run(init)?;
         Ok(fleet)
+    }
+
+    /// Takes programs from another folder from now on. Running processes are left alone.
+    pub fn use_programs(&mut self, programs: &Path) {
+        programs.clone_into(&mut self.programs);
+    }
+
+    /// Sets environment variables for every program that starts from now on.
+    pub fn env(&mut self, env: impl IntoIterator<Item = (String, String)>) {
+        self.env.extend(env);
+    }
+
+    /// A command for one of Drover's programs.
+    #[must_use]
+    pub fn command(&self, name: &str) -> Command {
+        let mut command = Command::new(self.programs.join(name));
+        command.envs(self.env.iter().cloned());
+        command
     }
 
     /// Has the hub read a repository on a server, from its next start on.
@@ -267,7 +309,7 @@ impl Fleet {
     pub fn start_hub(&mut self) -> Result<()> {
         self.starts += 1;
         let log = self.dir.path().join(format!("hub-{}.log", self.starts));
-        let mut command = Command::new(program("drover-hub")?);
+        let mut command = self.command("drover-hub");
         command.args(["run", "--listen", "127.0.0.1:0", "--print-ready", "--dir"]);
         let here = self.repo.dir().as_os_str();
         let source = self.url.as_ref().map_or(here, OsStr::new);
@@ -320,10 +362,18 @@ impl Fleet {
     /// # Errors
     /// It takes none.
     pub fn hooks(&self) -> Result<String> {
+        self.endpoint("hooks")
+    }
+
+    /// The URL of the hub's `hooks` or `metrics` listener.
+    ///
+    /// # Errors
+    /// The hub was started without that flag.
+    pub fn endpoint(&self, name: &str) -> Result<String> {
         let log = self.hub_log();
         let line = log.lines().find(|line| line.contains("\"ready\":true")).context("the hub is not ready")?;
         let ready: Json = serde_json::from_str(line)?;
-        Ok(format!("http://{}", ready["hooks"].as_str().context("the hub takes no webhooks")?))
+        Ok(format!("http://{}", ready[name].as_str().with_context(|| format!("the hub was started without --{name}"))?))
     }
 
     /// Makes a token for a cluster and starts its spoke.
@@ -354,9 +404,18 @@ impl Fleet {
         self.start_spoke_with(cluster, None)
     }
 
+    /// Starts a spoke whose directory was copied into [`Fleet::spoke_dir`].
+    ///
+    /// # Errors
+    /// A program fails.
+    pub fn adopt_spoke(&mut self, cluster: &str, place: Where) -> Result<()> {
+        self.places.insert(cluster.to_owned(), place);
+        self.start_spoke(cluster)
+    }
+
     fn start_spoke_with(&mut self, cluster: &str, token: Option<&str>) -> Result<()> {
         let place = self.places.get(cluster).context("this cluster never joined")?;
-        let mut command = Command::new(program("drover-spoke")?);
+        let mut command = self.command("drover-spoke");
         command.args(["--cluster", cluster, "--dir"]).arg(self.spoke_dir(cluster));
         match place {
             Where::Memory => command.arg("--memory"),
@@ -400,7 +459,7 @@ impl Fleet {
     /// # Errors
     /// It ends with another code than 0; the error carries what it said.
     pub fn drover(&self, args: &[&str]) -> Result<String> {
-        let mut command = Command::new(program("drover")?);
+        let mut command = self.command("drover");
         command.args(args).env("DROVER_CONTEXT", self.context());
         run(command)
     }

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::cluster::free_port;
 use crate::process::{self, Listening, Process};
-use crate::tools::{self, Gitea as Program};
+use crate::tools::{self, Program};
 
 /// The one user, an administrator.
 pub const USER: &str = "drover";
@@ -37,15 +37,15 @@ impl Gitea {
     /// Starts one on free ports of 127.0.0.1, with an empty database.
     ///
     /// # Errors
-    /// Those of [`tools::gitea`], and if it does not start, with the end of its log.
+    /// Those of [`tools::program`], and if it does not start, with the end of its log.
     pub fn start() -> Result<Self> {
-        let program = tools::gitea()?;
+        let program = tools::program(Program::Gitea)?;
         let dir = tempfile::tempdir().context("cannot make a directory for Gitea")?;
         let ca = certificates(dir.path())?;
         ssh_key(&dir.path().join("host-key"))?;
         for _ in 0..TRIES {
             let (https_port, ssh_port) = (free_port()?, free_port()?);
-            configure(dir.path(), &program, https_port, ssh_port)?;
+            configure(dir.path(), https_port, ssh_port)?;
             run(&program, dir.path(), &["migrate"])?;
             let mut command = command(&program, dir.path(), &["web"]);
             command.env("GITEA_WORK_DIR", dir.path());
@@ -194,7 +194,7 @@ impl Gitea {
 /// # Errors
 /// If ssh-keygen cannot be run or fails.
 pub fn ssh_key(path: &Path) -> Result<()> {
-    let mut keygen = Command::new("ssh-keygen");
+    let mut keygen = Command::new(tools::program(Program::Ssh)?.with_file_name("ssh-keygen"));
     keygen.args(["-q", "-t", "ed25519", "-N", "", "-C", "test", "-f"]).arg(path);
     printed("ssh-keygen", &process::output(keygen)?).map(drop)
 }
@@ -214,8 +214,9 @@ fn certificates(dir: &Path) -> Result<String> {
     Ok(authority.pem())
 }
 
-fn configure(dir: &Path, program: &Program, https_port: u16, ssh_port: u16) -> Result<()> {
-    let (at, files) = (dir.display(), program.files.display());
+fn configure(dir: &Path, https_port: u16, ssh_port: u16) -> Result<()> {
+    let files = tools::data_dir(Program::Gitea)?;
+    let (at, files) = (dir.display(), files.display());
     let config = format!(
         "I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true
 WORK_PATH = {at}
@@ -256,14 +257,14 @@ LEVEL = Warn
     fs::write(dir.join("app.ini"), config).context("cannot write Gitea's configuration")
 }
 
-fn command(program: &Program, dir: &Path, args: &[&str]) -> Command {
-    let mut command = Command::new(&program.program);
+fn command(program: &Path, dir: &Path, args: &[&str]) -> Command {
+    let mut command = Command::new(program);
     command.args(args).arg("--config").arg(dir.join("app.ini"));
     command.env("HOME", dir).env("GITEA_WORK_DIR", dir).current_dir(dir);
     command
 }
 
-fn run(program: &Program, dir: &Path, args: &[&str]) -> Result<String> {
+fn run(program: &Path, dir: &Path, args: &[&str]) -> Result<String> {
     printed(&format!("gitea {}", args.join(" ")), &process::output(command(program, dir, args))?)
 }
 

@@ -1,7 +1,6 @@
-//! The real programs that tests run against, pinned, built once and started in a second or two.
+//! The real programs that tests run against, pinned, installed once and started in a second or two.
 //!
-//! - [`tools`] builds etcd, kube-apiserver, kubectl, Kustomize, Helm, Gitea and the rest from Go modules pinned under
-//!   `go/`, into a cache outside the checkout, so that a test needs Go and a module proxy and nothing else.
+//! - [`tools`] installs etcd, kube-apiserver, Helm, Gitea and the rest on first use, into a cache outside the checkout.
 //! - [`cluster`] starts a Kubernetes cluster from them: etcd and kube-apiserver, and on request the controllers, the
 //!   scheduler and a fake node, so that workloads become Available.
 //! - [`gitea`] starts a Git server with HTTPS and ssh.
@@ -15,6 +14,7 @@ pub mod audit;
 pub mod cluster;
 pub mod fleet;
 pub mod gitea;
+mod install;
 pub mod nginx;
 mod pins;
 pub mod preflight;
@@ -22,5 +22,5 @@ pub mod process;
 pub mod sys;
 pub mod tools;
 
-pub use cluster::{Cluster, Options};
-pub use tools::{Program, Tools, ensure};
+pub use cluster::{Client, Cluster, Options};
+pub use tools::Program;

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 
 use crate::cluster::free_port;
 use crate::process::{Listening, Process};
+use crate::tools::{self, Program};
 
 const START_MAX: Duration = Duration::from_secs(20);
 /// Ports are taken by others between being found and being used.
@@ -47,7 +48,7 @@ impl Nginx {
         for _ in 0..TRIES {
             let port = free_port()?;
             fs::write(dir.path().join("nginx.conf"), config(port, origin))?;
-            let mut process = Process::start("nginx", command(dir.path()), &dir.path().join("nginx.log"))?;
+            let mut process = Process::start("nginx", command(dir.path())?, &dir.path().join("nginx.log"))?;
             if let Listening::PortTaken = process.wait_listening(port, START_MAX)? {
                 continue;
             }
@@ -83,10 +84,10 @@ fn issued(issuer: &CertifiedIssuer<'_, KeyPair>, usage: ExtendedKeyUsagePurpose)
     Ok((params.signed_by(&key, issuer)?.pem(), key.serialize_pem()))
 }
 
-fn command(dir: &Path) -> Command {
-    let mut command = Command::new("nginx");
+fn command(dir: &Path) -> Result<Command> {
+    let mut command = Command::new(tools::program(Program::Nginx)?);
     command.arg("-p").arg(dir).arg("-c").arg(dir.join("nginx.conf")).args(["-e", "stderr"]);
-    command
+    Ok(command)
 }
 
 /// One process without a master, so that ending it ends all of it.

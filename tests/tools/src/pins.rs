@@ -1,51 +1,142 @@
-//! The pinned versions: Go modules that are part of this program, so that it builds the tools without the checkout.
+//! Pinned versions of the external programs that tests use, and where each one comes from.
 
-use anyhow::{Context, Result};
 use sha2::{Digest, Sha256};
 
-/// Raised when the way of building changes while the pins stay.
-const RECIPE: &str = "2";
+/// An external program that tests use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[allow(missing_docs, reason = "each is the program of that name")]
+pub enum Program {
+    Etcd,
+    KubeApiserver,
+    KubeControllerManager,
+    KubeScheduler,
+    Kubectl,
+    Kustomize,
+    Kwok,
+    Helm,
+    Gitea,
+    Nginx,
+    Ssh,
+    Buf,
+    Nextest,
+}
+
+/// One way to obtain a program.
+#[derive(Clone, Copy)]
+pub(crate) enum Source {
+    /// Any version that is already on `PATH`.
+    Path,
+    /// A prebuilt conda-forge package, installed with micromamba.
+    Conda(&'static str),
+    /// A prebuilt Debian package, unpacked into the cache without root.
+    Debian(&'static str),
+    /// A Go package, built with the dependencies that a module under `go/` pins.
+    Go(&'static Module, &'static str),
+    /// `go install PACKAGE@VERSION`.
+    GoInstall(&'static str),
+    /// `cargo install CRATE@VERSION`.
+    Cargo(&'static str),
+}
+
+impl Program {
+    /// The name of its file.
+    #[must_use]
+    pub fn file_name(self) -> &'static str {
+        match self {
+            Self::Etcd => "etcd",
+            Self::KubeApiserver => "kube-apiserver",
+            Self::KubeControllerManager => "kube-controller-manager",
+            Self::KubeScheduler => "kube-scheduler",
+            Self::Kubectl => "kubectl",
+            Self::Kustomize => "kustomize",
+            Self::Kwok => "kwok",
+            Self::Helm => "helm",
+            Self::Gitea => "gitea",
+            Self::Nginx => "nginx",
+            Self::Ssh => "ssh",
+            Self::Buf => "buf",
+            Self::Nextest => "cargo-nextest",
+        }
+    }
+
+    /// Its sources in order of preference: a prebuilt package takes seconds, a source build minutes.
+    pub(crate) fn sources(self) -> &'static [Source] {
+        use Source::{Cargo, Conda, Debian, Go, GoInstall, Path};
+        const SERVER: Source = Conda("kubernetes-server=1.34.3");
+        match self {
+            // The packaged etcd is 3.4.16, which is too old for streaming lists.
+            Self::Etcd => &[Go(&KUBERNETES, "go.etcd.io/etcd/server/v3")],
+            Self::KubeApiserver => &[SERVER, Go(&KUBERNETES, "k8s.io/kubernetes/cmd/kube-apiserver")],
+            Self::KubeControllerManager => &[SERVER, Go(&KUBERNETES, "k8s.io/kubernetes/cmd/kube-controller-manager")],
+            Self::KubeScheduler => &[SERVER, Go(&KUBERNETES, "k8s.io/kubernetes/cmd/kube-scheduler")],
+            Self::Kubectl => &[Conda("kubernetes-client=1.34.3"), Go(&KUBERNETES, "k8s.io/kubernetes/cmd/kubectl")],
+            Self::Kustomize => &[Conda("kustomize=5.8.1"), Go(&KUBERNETES, "sigs.k8s.io/kustomize/kustomize/v5")],
+            Self::Kwok => &[Go(&KWOK, "sigs.k8s.io/kwok/cmd/kwok")],
+            Self::Helm => &[Conda("kubernetes-helm=4.2.0"), Go(&HELM, "helm.sh/helm/v4/cmd/helm")],
+            Self::Gitea => &[Conda("gitea=1.25.5"), Go(&GITEA, "code.gitea.io/gitea")],
+            Self::Nginx => &[Path, Conda("nginx=1.30.0"), Debian("nginx")],
+            Self::Ssh => &[Path, Conda("openssh=10.2p1"), Debian("openssh-client")],
+            Self::Buf => &[Conda("buf=1.66.0"), GoInstall("github.com/bufbuild/buf/cmd/buf@v1.66.0")],
+            Self::Nextest => &[Conda("cargo-nextest=0.9.132"), Cargo("cargo-nextest@0.9.132")],
+        }
+    }
+}
+
+impl Source {
+    /// The program that installs from this source.
+    pub(crate) fn installer(self) -> Option<&'static str> {
+        match self {
+            Self::Path => None,
+            Self::Conda(_) => Some("micromamba"),
+            Self::Debian(_) => Some("apt-get"),
+            Self::Go(..) | Self::GoInstall(_) => Some("go"),
+            Self::Cargo(_) => Some("cargo"),
+        }
+    }
+
+    /// The name of the cache folder, which changes with the pinned version.
+    pub(crate) fn cache_key(self, program: Program) -> String {
+        let digest = |parts: &[&str]| hex::encode(&Sha256::digest(parts.join("\0"))[..8]);
+        let name = program.file_name();
+        match self {
+            Self::Path => name.to_owned(),
+            Self::Conda(package) => package.replace('=', "-"),
+            Self::Debian(package) => format!("{package}-debian"),
+            Self::Go(module, package) => {
+                format!("{name}-{}", digest(&[package, module.go_mod, module.go_sum, module.tags, &module.ldflags()]))
+            }
+            Self::GoInstall(package) | Self::Cargo(package) => format!("{name}-{}", digest(&[package])),
+        }
+    }
+}
 
 /// A Go module whose `tool` directives name the programs to build. What cannot share its dependencies has its own.
 pub(crate) struct Module {
-    pub(crate) name: &'static str,
     pub(crate) go_mod: &'static str,
     pub(crate) go_sum: &'static str,
     /// Build tags.
     pub(crate) tags: &'static str,
 }
 
-pub(crate) const KUBERNETES: Module = Module {
-    name: "kubernetes",
+const KUBERNETES: Module = Module {
     go_mod: include_str!("../go/kubernetes/go.mod"),
     go_sum: include_str!("../go/kubernetes/go.sum"),
     tags: "",
 };
 
-/// The fake kubelet; its stages are rendered by the Kustomize of the module before.
-pub(crate) const KWOK: Module = Module {
-    name: "kwok",
-    go_mod: include_str!("../go/kwok/go.mod"),
-    go_sum: include_str!("../go/kwok/go.sum"),
-    tags: "",
-};
+const KWOK: Module =
+    Module { go_mod: include_str!("../go/kwok/go.mod"), go_sum: include_str!("../go/kwok/go.sum"), tags: "" };
 
-pub(crate) const HELM: Module = Module {
-    name: "helm",
-    go_mod: include_str!("../go/helm/go.mod"),
-    go_sum: include_str!("../go/helm/go.sum"),
-    tags: "",
-};
+const HELM: Module =
+    Module { go_mod: include_str!("../go/helm/go.mod"), go_sum: include_str!("../go/helm/go.sum"), tags: "" };
 
-pub(crate) const GITEA: Module = Module {
-    name: "gitea",
+const GITEA: Module = Module {
     go_mod: include_str!("../go/gitea/go.mod"),
     go_sum: include_str!("../go/gitea/go.sum"),
     tags: "sqlite sqlite_unlock_notify",
 };
 
-/// The modules, in the order in which they are built.
-pub(crate) const MODULES: [&Module; 4] = [&KUBERNETES, &KWOK, &HELM, &GITEA];
+const MODULES: [&Module; 4] = [&KUBERNETES, &KWOK, &HELM, &GITEA];
 
 /// Where kwok's stages lie in its source.
 pub(crate) const STAGES: (&str, &str) = ("sigs.k8s.io/kwok", "kustomize/stage/fast");
@@ -55,19 +146,16 @@ pub(crate) const GITEA_FILES: (&str, [&str; 3]) = ("code.gitea.io/gitea", ["opti
 
 impl Module {
     /// The linker flags: no symbols, and the version that a program reports, which its own build sets this way.
-    pub(crate) fn ldflags(&self) -> Result<String> {
+    pub(crate) fn ldflags(&self) -> String {
         if let Some(version) = self.required("helm.sh/helm/v4") {
-            return Ok(format!("-s -w -X helm.sh/helm/v4/internal/version.version={version}"));
+            return format!("-s -w -X helm.sh/helm/v4/internal/version.version={version}");
         }
         let Some(version) = self.required("k8s.io/kubernetes") else {
-            return Ok("-s -w".into());
+            return "-s -w".into();
         };
-        let mut numbers = version.trim_start_matches('v').split('.');
-        let (major, minor) = numbers.next().zip(numbers.next()).with_context(|| {
-            format!("go/{}/go.mod: k8s.io/kubernetes {version} is not vMAJOR.MINOR.PATCH", self.name)
-        })?;
+        let minor = version.split('.').nth(1).unwrap_or_default();
         let base = "k8s.io/component-base/version";
-        Ok(format!("-s -w -X {base}.gitVersion={version} -X {base}.gitMajor={major} -X {base}.gitMinor={minor}"))
+        format!("-s -w -X {base}.gitVersion={version} -X {base}.gitMajor=1 -X {base}.gitMinor={minor}")
     }
 
     /// The version of a module that go.mod requires.
@@ -76,16 +164,6 @@ impl Module {
             let mut words = line.trim().trim_start_matches("require ").split_whitespace();
             (words.next() == Some(module)).then(|| words.next()).flatten().filter(|version| version.starts_with('v'))
         })
-    }
-
-    /// A short name for exactly these pins: another version of anything is another name.
-    pub(crate) fn digest(&self) -> Result<String> {
-        let mut hash = Sha256::new();
-        for text in [RECIPE, self.name, self.go_mod, self.go_sum, self.tags, &self.ldflags()?] {
-            hash.update(text.len().to_le_bytes());
-            hash.update(text);
-        }
-        Ok(hex::encode(&hash.finalize()[..8]))
     }
 
     /// The oldest Go release that can build it, as (major, minor).
@@ -121,16 +199,17 @@ mod tests {
 
     #[test]
     fn programs_report_their_pinned_versions() {
-        let flags = KUBERNETES.ldflags().unwrap_or_default();
+        let flags = KUBERNETES.ldflags();
         assert!(flags.contains("gitVersion=v1.") && flags.contains("gitMajor=1"), "{flags}");
-        assert_eq!(KWOK.ldflags().ok().as_deref(), Some("-s -w"));
-        let flags = HELM.ldflags().unwrap_or_default();
+        assert_eq!(KWOK.ldflags(), "-s -w");
+        let flags = HELM.ldflags();
         assert!(flags.contains("version.version=v4."), "{flags}");
     }
 
     #[test]
     fn a_module_has_a_cache_of_its_own() {
-        let digests: Vec<String> = MODULES.iter().filter_map(|module| module.digest().ok()).collect();
+        let digests: Vec<String> =
+            MODULES.iter().map(|module| Source::Go(module, "x").cache_key(Program::Etcd)).collect();
         let distinct: std::collections::BTreeSet<&String> = digests.iter().collect();
         assert_eq!(distinct.len(), MODULES.len());
     }

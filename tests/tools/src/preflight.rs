@@ -9,8 +9,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, bail};
+use clap::ValueEnum as _;
 
-use crate::{pins, process, sys, tools};
+use crate::{Program, pins, process, sys, tools};
 
 /// kube-apiserver alone keeps some hundred connections to etcd and its watchers.
 const DESCRIPTORS_MIN: u64 = 4096;
@@ -43,12 +44,8 @@ pub fn check() -> Vec<Check> {
         Check { name: "cargo", found: runs("cargo", &["--version"], "install Rust with rustup") },
         Check { name: "cc", found: runs("cc", &["--version"], "install a C compiler (Debian: apt install gcc)") },
         Check { name: "git", found: runs("git", &["--version"], "install Git (Debian: apt install git)") },
-        Check {
-            name: "ssh",
-            found: runs("ssh", &["-V"], "install OpenSSH's client (Debian: apt install openssh-client)"),
-        },
-        Check { name: "nginx", found: runs("nginx", &["-v"], "install nginx (Debian: apt install nginx-light)") },
         Check { name: "go", found: go() },
+        Check { name: "test tools", found: installable() },
         Check { name: "file descriptors", found: descriptors() },
         Check { name: "free disk", found: disk() },
     ]
@@ -80,6 +77,18 @@ fn runs(program: &str, args: &[&str], remedy: &str) -> Result<String, String> {
     }
 }
 
+fn missing_tools() -> Vec<Program> {
+    let all = Program::value_variants().iter().copied();
+    all.filter(|program| !matches!(tools::installed(*program), Ok(Some(_)))).collect()
+}
+
+fn installable() -> Result<String, String> {
+    let missing = missing_tools();
+    let errors = missing.iter().filter_map(|program| tools::source_to_install(*program).err());
+    let errors: Vec<String> = errors.map(|error| error.to_string()).collect();
+    if errors.is_empty() { Ok(format!("{} still to install", missing.len())) } else { Err(errors.join("; ")) }
+}
+
 fn go() -> Result<String, String> {
     let (major, minor) = pins::go_version().ok_or("no go.mod of tests/tools names a Go version; add its `go` line")?;
     let remedy = format!("install Go {major}.{minor} or newer from https://go.dev/dl and put it into PATH");
@@ -104,7 +113,7 @@ fn descriptors() -> Result<String, String> {
 /// Adds up what is needed on each file system, since the caches often share one.
 fn disk() -> Result<String, String> {
     let mut needs = vec![(env::temp_dir(), WORK_DISK_BYTES)];
-    if !tools::all_built().map_err(|error| format!("{error:#}"))? {
+    if !missing_tools().is_empty() {
         needs.push((tools::cache_dir().map_err(|error| format!("{error:#}"))?, TOOLS_DISK_BYTES));
         // Where Go is missing, its own check says so.
         for (name, bytes) in [("GOMODCACHE", MODULES_DISK_BYTES), ("GOCACHE", COMPILED_DISK_BYTES)] {

@@ -85,6 +85,7 @@ impl Process {
             .append(true)
             .open(log)
             .with_context(|| format!("cannot open the log {}", log.display()))?;
+        keep_log(log);
         let errors = file.try_clone().context("cannot share a log between stdout and stderr")?;
         command.stdin(Stdio::null()).stdout(file).stderr(errors).process_group(0);
         let child = spawn(command)?;
@@ -162,6 +163,15 @@ impl Process {
     fn log_tail(&self) -> String {
         file_tail(&self.log).unwrap_or_else(|error| format!("(unreadable: {error})"))
     }
+}
+
+/// Links a log into the folder that `run-test.sh` keeps when a test fails, so that it outlives its temporary folder.
+pub fn keep_log(log: &Path) {
+    let Some(folder) = std::env::var_os("DROVER_TEST_LOGS") else { return };
+    let relative = log.strip_prefix(std::env::temp_dir()).unwrap_or(log).to_string_lossy();
+    let name = relative.trim_start_matches(['/', '.']).replace('/', "-");
+    // The link already exists when a restarted program appends to its log.
+    let _ = fs::hard_link(log, Path::new(&folder).join(name));
 }
 
 impl Drop for Process {

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 
 /// Long enough for any step of a test that works.
-pub const PATIENCE: Duration = Duration::from_secs(300);
+pub const PATIENCE: Duration = tests_tools::fleet::WAIT;
 /// Between two looks at something that must change.
 const POLL: Duration = Duration::from_millis(25);
 

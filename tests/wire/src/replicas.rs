@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::{Fleet, WAIT, program, run};
+use tests_tools::fleet::{Fleet, WAIT, run};
 use tests_tools::process::{self, Process};
 
 use crate::faults::{Faults, Wrong};
@@ -65,6 +64,14 @@ impl Replicas {
     /// A program is missing or fails.
     pub fn start_with(count: usize, files: &[(&str, &str)], args: &[&str]) -> Result<Self> {
         Self::begin_with(Fleet::new()?, None, count, files, args)
+    }
+
+    /// The same, for a fleet that was set up but not started.
+    ///
+    /// # Errors
+    /// A program is missing or fails.
+    pub fn start_in(fleet: Fleet, count: usize, args: &[&str]) -> Result<Self> {
+        Self::begin_with(fleet, None, count, &[], args)
     }
 
     /// A hub whose replicas a test can cut off from each other, and whose disks and clocks it can spoil.
@@ -127,7 +134,7 @@ impl Replicas {
             Some(frail) => frail.ways.open(number, &dir)?,
             None => "127.0.0.1:0".to_owned(),
         };
-        let mut join = Command::new(program("drover-hub")?);
+        let mut join = self.fleet.command("drover-hub");
         join.args(["join", "--advertise", &address, "--dir"]).arg(dir);
         run({
             join.env("DROVER_REPLICA_TOKEN", token);
@@ -146,7 +153,7 @@ impl Replicas {
         }
         self.starts += 1;
         let log = self.fleet.dir().join(format!("replica-{number}-{}.log", self.starts));
-        let mut command = Command::new(program("drover-hub")?);
+        let mut command = self.fleet.command("drover-hub");
         command.args(["run", "--listen", "127.0.0.1:0", "--ref", "main", "--dir"]).arg(self.dir(number));
         command.arg("--source").arg(self.fleet.repo.dir()).args(&self.args);
         if let Some(frail) = &mut self.frail {
@@ -231,7 +238,7 @@ impl Replicas {
     /// # Errors
     /// No replica answers.
     pub fn members(&self) -> Result<Vec<Json>> {
-        let mut command = Command::new(program("drover")?);
+        let mut command = self.fleet.command("drover");
         command.args(["hub", "status", "-o", "json"]).env("DROVER_CONTEXT", self.fleet.context());
         let output = process::output(command)?;
         let text = String::from_utf8_lossy(&output.stdout);

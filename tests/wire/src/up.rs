@@ -58,6 +58,8 @@ impl Place {
         command.args(["up", "-o", "json", "--source"]).arg(source).arg("--dir").arg(self.work());
         command.args(args).stdin(Stdio::null()).process_group(0);
         command.stdout(File::create(&stdout)?).stderr(File::create(&stderr)?);
+        process::keep_log(&stdout);
+        process::keep_log(&stderr);
         Ok(Up { child: process::spawn(command)?, stdout, stderr })
     }
 

@@ -37,7 +37,7 @@ struct Site {
 /// A part of it fails or takes too long.
 pub(crate) async fn run(rounds: usize) -> Result<()> {
     let site = Site::start()?;
-    let kubeconfigs: Vec<_> = site.clusters.iter().map(tests_tools::Cluster::kubeconfig).collect();
+    let kubeconfigs: Vec<_> = site.clusters.iter().map(|cluster| cluster.kubeconfig()).collect();
     let watched = Watched::start(&kubeconfigs).await?;
     let bare = bare::Bare::new(&site.gitea, &kubeconfigs).await?;
     show(&[("real clusters, commits", format!("{CLUSTERS}, {rounds}"))]);

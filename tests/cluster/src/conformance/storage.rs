@@ -6,13 +6,9 @@ use std::time::{Duration, Instant};
 use proto_model::{Digest, GroupKind, Identity};
 use spoke_core::ledger::ROOT_KEY;
 use spoke_core::port::{About, Note, Reason, STATUS_NAME, SYSTEM_NAMESPACE, Write};
-use tokio::sync::Mutex;
 
 use super::World;
 use super::world::eventually;
-
-/// Cases share the ledger of a cluster, which in life belongs to the holder of the lease.
-static LEDGER: Mutex<()> = Mutex::const_new(());
 
 async fn put(world: &World, records: &[(&str, &[u8])]) {
     let puts = records.iter().map(|(key, value)| ((*key).to_owned(), value.to_vec())).collect();
@@ -55,7 +51,7 @@ pub async fn the_uid_is_that_of_kube_system(world: &World) {
 }
 
 pub async fn records_are_kept_replaced_and_removed(world: &World) {
-    let _alone = LEDGER.lock().await;
+    let _alone = world.lock_ledger();
     assert!(load(world, "small/").await.is_empty());
     put(world, &[("small/a", b"1"), ("small/b.c-d", b""), ("small/a", b"2")]).await;
     let expected = BTreeMap::from([("small/a".to_owned(), b"2".to_vec()), ("small/b.c-d".to_owned(), Vec::new())]);
@@ -67,7 +63,7 @@ pub async fn records_are_kept_replaced_and_removed(world: &World) {
 }
 
 pub async fn a_large_record_is_kept_in_pieces(world: &World) {
-    let _alone = LEDGER.lock().await;
+    let _alone = world.lock_ledger();
     let (one, two) = (noise("one", 2 * 1024 * 1024), noise("two", 1024 * 1024 + 1));
     put(world, &[("large/a", &one)]).await;
     assert_eq!(load(world, "large/").await, BTreeMap::from([("large/a".to_owned(), one)]));
@@ -80,7 +76,7 @@ pub async fn a_large_record_is_kept_in_pieces(world: &World) {
 }
 
 pub async fn a_record_that_another_wrote_is_not_written_over(world: &World) {
-    let _alone = LEDGER.lock().await;
+    let _alone = world.lock_ledger();
     put(world, &[("fenced/root", b"1"), ("fenced/list", b"1")]).await;
     let other = world.another().await;
     other.load().await.unwrap();

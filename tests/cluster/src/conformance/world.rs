@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use proto_model::{GroupKind, Identity};
@@ -16,7 +16,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 /// The field manager of most cases.
 pub const MANAGER: &str = "drover/main/x";
 /// How long anything may take. A loaded machine takes its time; a failure is the exception.
-const PATIENCE: Duration = Duration::from_secs(300);
+const PATIENCE: Duration = tests_tools::fleet::WAIT;
 
 /// A cluster and a namespace for one case.
 pub struct World {
@@ -30,7 +30,7 @@ pub struct World {
 /// Somebody else who works on the cluster.
 enum Hands {
     Memory(Memory),
-    Kube(Arc<tests_tools::Cluster>),
+    Kube(Arc<tests_tools::Client>),
 }
 
 impl World {
@@ -40,7 +40,7 @@ impl World {
         Self::new(case, Arc::new(memory.clone()), Hands::Memory(memory)).await
     }
 
-    /// A connection of its own to the real cluster that all cases of a process share.
+    /// A connection of its own to the real cluster that all cases share.
     pub async fn kube(case: &str) -> Self {
         let real = tokio::task::spawn_blocking(shared).await.unwrap();
         let cluster = connect(&real).await;
@@ -54,6 +54,15 @@ impl World {
         let made = world.run(Op::EnsureNamespace(world.namespace.clone())).await;
         assert_eq!(made, Outcome::NamespaceReady);
         world
+    }
+
+    /// Keeps other cases, in any process, away from the shared cluster's ledger until the result is dropped.
+    #[must_use]
+    pub fn lock_ledger(&self) -> Option<std::fs::File> {
+        let Hands::Kube(real) = &self.hands else { return None };
+        let file = std::fs::File::create(real.dir().join("ledger.lock")).unwrap();
+        file.lock().unwrap();
+        Some(file)
     }
 
     /// Another client of the same cluster.
@@ -429,7 +438,7 @@ fn merge_patch(target: &mut Json, patch: &Json) {
     }
 }
 
-async fn kubectl(real: &Arc<tests_tools::Cluster>, args: &[&str], identity: &Identity) {
+async fn kubectl(real: &Arc<tests_tools::Client>, args: &[&str], identity: &Identity) {
     let mut all: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
     all.push(match identity.kind.group.as_str() {
         "" => identity.kind.kind.clone(),
@@ -443,29 +452,24 @@ async fn kubectl(real: &Arc<tests_tools::Cluster>, args: &[&str], identity: &Ide
     tokio::task::spawn_blocking(move || real.kubectl_text(all, "")).await.unwrap().unwrap();
 }
 
-async fn connect(real: &tests_tools::Cluster) -> Arc<dyn Cluster> {
+async fn connect(real: &tests_tools::Client) -> Arc<dyn Cluster> {
     World::install_provider();
     let access = Access::Kubeconfig { path: real.kubeconfig(), context: None };
     Arc::new(KubeCluster::connect(&access, packs(real)).await.unwrap())
 }
 
 /// Where the ledger goes when the cluster has no room; clients of one cluster share it.
-fn packs(real: &tests_tools::Cluster) -> PathBuf {
+fn packs(real: &tests_tools::Client) -> PathBuf {
     real.dir().join("packs")
 }
 
-/// The real cluster, one for the process: its programs end with it.
-fn shared() -> Arc<tests_tools::Cluster> {
-    static SHARED: Mutex<Option<Arc<tests_tools::Cluster>>> = Mutex::new(None);
-    let mut shared = SHARED.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    if let Some(real) = &*shared {
-        return real.clone();
-    }
-    let mut options = tests_tools::Options::full("conformance");
-    options.dir = Some(work_dir());
-    let real = Arc::new(tests_tools::Cluster::start(options).unwrap());
-    *shared = Some(real.clone());
-    real
+/// The cluster of the whole test run or, under plain `cargo test`, one that ends with this process.
+fn shared() -> Arc<tests_tools::Client> {
+    static OWN: LazyLock<tests_tools::Cluster> = LazyLock::new(|| {
+        let options = tests_tools::Options { dir: Some(work_dir()), ..tests_tools::Options::full("conformance") };
+        tests_tools::Cluster::start(options).unwrap()
+    });
+    Arc::new(tests_tools::Client::shared().unwrap_or_else(|| OWN.clone()))
 }
 
 /// A directory for this process. It stays for whoever looks for the reason of a failure, until

@@ -1,14 +1,13 @@
 //! A real Kubernetes cluster of one machine: etcd and kube-apiserver, and on request everything that workloads need.
 
+mod client;
 mod commands;
 mod files;
 
-use std::ffi::OsStr;
 use std::fs;
-use std::io::{Seek, Write};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,8 +16,9 @@ use anyhow::{Context, Result, anyhow, bail};
 
 use crate::audit::{self, Audit};
 use crate::fleet;
-use crate::process::{self, Listening, Process};
-use crate::tools::{self, Tools};
+use crate::process::{Listening, Process};
+use crate::tools::{self, Program};
+pub use client::Client;
 use files::Files;
 
 /// A cluster is up in two seconds; machines that compile beside it take their time.
@@ -28,7 +28,7 @@ const READY_POLL: Duration = Duration::from_millis(150);
 /// The port that the system offers is free only until someone else takes it.
 const PORT_ATTEMPTS: usize = 8;
 
-type CommandOf = fn(&Tools, &Files) -> Command;
+type CommandOf = fn(&Files) -> Result<Command>;
 
 /// What a cluster is to be like.
 #[derive(Clone, Debug)]
@@ -54,13 +54,26 @@ impl Options {
     pub fn full(name: &str) -> Self {
         Self { workloads: true, ..Self::bare(name) }
     }
+
+    /// Installs the programs that such a cluster runs.
+    ///
+    /// # Errors
+    /// Those of [`tools::program`].
+    pub fn install_tools(&self) -> Result<()> {
+        let mut programs = vec![Program::Etcd, Program::KubeApiserver, Program::Kubectl];
+        if self.workloads {
+            programs.extend([Program::KubeControllerManager, Program::KubeScheduler, Program::Kwok]);
+        }
+        programs.into_iter().try_for_each(|program| tools::program(program).map(drop))
+    }
 }
 
 /// A running cluster; all its processes end with the value, and with this process.
 #[derive(Debug)]
 pub struct Cluster {
     name: String,
-    tools: Tools,
+    client: Client,
+    workloads: bool,
     port: u16,
     etcd_port: u16,
     apiserver: Process,
@@ -77,23 +90,33 @@ impl Cluster {
     /// # Errors
     /// If the tools cannot be built, or a program does not come up in time; the error quotes the end of its log.
     pub fn start(options: Options) -> Result<Self> {
-        let tools = tools::ensure()?;
-        let name = options.name;
+        options.install_tools()?;
+        let (name, workloads) = (options.name, options.workloads);
         let known = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         if name.is_empty() || !name.bytes().all(known) {
             bail!("a cluster cannot be called {name:?}: use lower-case letters, digits and dashes");
         }
         let files = Files::create(&name, options.dir.as_deref())?;
-        let (etcd, etcd_port) =
-            start_on_free_port("etcd", &files.log("etcd"), |port| commands::etcd(&tools, &files, port))?;
+        let (etcd, etcd_port) = start_on_free_port("etcd", &files.log("etcd"), |port| commands::etcd(&files, port))?;
         let (apiserver, port) = start_on_free_port("kube-apiserver", &files.log("kube-apiserver"), |port| {
-            commands::apiserver(&tools, &files, port, etcd_port)
+            commands::apiserver(&files, port, etcd_port, workloads)
         })?;
         files.write_kubeconfigs(&name, port)?;
-        let mut cluster =
-            Self { name, tools, port, etcd_port, apiserver, etcd, others: Vec::new(), audit: Mutex::default(), files };
+        let client = Client { dir: files.dir().to_owned() };
+        let mut cluster = Self {
+            name,
+            client,
+            workloads,
+            port,
+            etcd_port,
+            apiserver,
+            etcd,
+            others: Vec::new(),
+            audit: Mutex::default(),
+            files,
+        };
         cluster.wait_ready()?;
-        if options.workloads {
+        if workloads {
             cluster.start_workloads()?;
         }
         Ok(cluster)
@@ -104,8 +127,6 @@ impl Cluster {
     /// # Errors
     /// Those of [`Cluster::start`]; then none is left running.
     pub fn start_all(options: Vec<Options>) -> Result<Vec<Self>> {
-        // Once, before the threads would all wait for it.
-        tools::ensure()?;
         thread::scope(|scope| {
             let starts: Vec<_> = options.into_iter().map(|options| scope.spawn(|| Self::start(options))).collect();
             let ended = starts.into_iter().map(|start| {
@@ -122,56 +143,10 @@ impl Cluster {
         &self.name
     }
 
-    /// The kubeconfig of an administrator (user `admin`, group `system:masters`), an absolute path.
-    #[must_use]
-    pub fn kubeconfig(&self) -> PathBuf {
-        self.files.kubeconfig("admin")
-    }
-
-    /// The work directory, with a log file for each program.
-    #[must_use]
-    pub fn dir(&self) -> &Path {
-        self.files.dir()
-    }
-
-    /// The programs that it was built from.
-    #[must_use]
-    pub fn tools(&self) -> &Tools {
-        &self.tools
-    }
-
     /// The process ids of everything that was started and not stopped.
     #[must_use]
     pub fn pids(&self) -> Vec<u32> {
         [&self.apiserver, &self.etcd].into_iter().chain(&self.others).map(Process::pid).collect()
-    }
-
-    /// Runs kubectl with the kubeconfig.
-    ///
-    /// # Errors
-    /// If kubectl cannot be run. An exit status other than 0 is no error here.
-    pub fn kubectl<I: IntoIterator<Item: AsRef<OsStr>>>(&self, args: I) -> Result<Output> {
-        let mut command = commands::kubectl(&self.tools, &self.files);
-        command.args(args);
-        process::output(command)
-    }
-
-    /// Runs kubectl with an input (for `-f -`), and gives what it prints.
-    ///
-    /// # Errors
-    /// If kubectl cannot be run or fails, with what it printed.
-    pub fn kubectl_text<I: IntoIterator<Item: AsRef<OsStr>>>(&self, args: I, input: &str) -> Result<String> {
-        let mut file = tempfile::tempfile().context("cannot make a temporary file")?;
-        file.write_all(input.as_bytes()).and_then(|()| file.rewind()).context("cannot write a temporary file")?;
-        let mut command = commands::kubectl(&self.tools, &self.files);
-        command.args(args).stdin(file);
-        let shown = format!("{:?}", command.get_args().skip(2).collect::<Vec<_>>());
-        let output = process::output(command)?;
-        if !output.status.success() {
-            let errors = String::from_utf8_lossy(&output.stderr);
-            bail!("kubectl {shown} on cluster {}: {}\n{errors}", self.name, output.status);
-        }
-        String::from_utf8(output.stdout).with_context(|| format!("kubectl {shown} printed something other than text"))
     }
 
     /// The requests that kube-apiserver has answered since the cluster began (watches: has begun to answer), in order.
@@ -196,7 +171,7 @@ impl Cluster {
         if self.apiserver.ended()?.is_none() {
             bail!("kube-apiserver of cluster {} still runs: stop it first", self.name);
         }
-        let command = || commands::apiserver(&self.tools, &self.files, self.port, self.etcd_port);
+        let command = || commands::apiserver(&self.files, self.port, self.etcd_port, self.workloads);
         self.apiserver = start_again("kube-apiserver", &self.files.log("kube-apiserver"), self.port, command)?;
         self.wait_ready()
     }
@@ -226,7 +201,7 @@ impl Cluster {
         self.stop_apiserver();
         self.etcd.kill();
         act(&self.files.path("etcd"))?;
-        let command = || commands::etcd(&self.tools, &self.files, self.etcd_port);
+        let command = || commands::etcd(&self.files, self.etcd_port);
         self.etcd = start_again("etcd", &self.files.log("etcd"), self.etcd_port, command)?;
         self.start_apiserver()
     }
@@ -268,7 +243,7 @@ impl Cluster {
             ("kwok", commands::kwok),
         ];
         for (name, command) in programs {
-            let command = command(&self.tools, &self.files);
+            let command = command(&self.files)?;
             self.others.push(Process::start(name, command, &self.files.log(name))?);
         }
         self.kubectl_text(["create", "-f", "-"], files::NODE)?;
@@ -283,6 +258,14 @@ impl Cluster {
     }
 }
 
+impl std::ops::Deref for Cluster {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        &self.client
+    }
+}
+
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.kill();
@@ -290,10 +273,10 @@ impl Drop for Cluster {
 }
 
 /// Starts a program on a port that the system chooses, and on another one if that is taken meanwhile.
-fn start_on_free_port(name: &str, log: &Path, command: impl Fn(u16) -> Command) -> Result<(Process, u16)> {
+fn start_on_free_port(name: &str, log: &Path, command: impl Fn(u16) -> Result<Command>) -> Result<(Process, u16)> {
     for _ in 0..PORT_ATTEMPTS {
         let port = free_port().context("cannot find a free port on 127.0.0.1")?;
-        let mut process = Process::start(name, command(port), log)?;
+        let mut process = Process::start(name, command(port)?, log)?;
         if process.wait_listening(port, START_TIMEOUT)? == Listening::Yes {
             return Ok((process, port));
         }
@@ -302,10 +285,10 @@ fn start_on_free_port(name: &str, log: &Path, command: impl Fn(u16) -> Command) 
 }
 
 /// Starts a program again on the port that it had.
-fn start_again(name: &str, log: &Path, port: u16, command: impl Fn() -> Command) -> Result<Process> {
+fn start_again(name: &str, log: &Path, port: u16, command: impl Fn() -> Result<Command>) -> Result<Process> {
     let deadline = Instant::now() + START_TIMEOUT;
     loop {
-        let mut process = Process::start(name, command(), log)?;
+        let mut process = Process::start(name, command()?, log)?;
         match process.wait_listening(port, START_TIMEOUT)? {
             Listening::Yes => return Ok(process),
             // An outgoing connection of some program may hold the port for a moment.
@@ -321,6 +304,10 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
     fleet::run(command).map(drop)
 }
 
-pub(crate) fn free_port() -> std::io::Result<u16> {
+/// A port of 127.0.0.1 that is free at this moment.
+///
+/// # Errors
+/// No socket can be opened.
+pub fn free_port() -> std::io::Result<u16> {
     Ok(TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port())
 }

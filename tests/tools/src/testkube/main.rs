@@ -1,14 +1,14 @@
 //! `testkube`: real Kubernetes clusters for as long as a command runs.
 
 mod run;
+mod test;
 
 use std::io::{self, Write};
 use std::process::ExitCode;
-use std::time::Instant;
 
 use anyhow::Result;
-use clap::{Parser, Subcommand};
-use tests_tools::{preflight, tools};
+use clap::{Parser, Subcommand, ValueEnum as _};
+use tests_tools::{Program, preflight, tools};
 
 /// Real Kubernetes clusters for tests and for trying things out.
 #[derive(Parser)]
@@ -22,8 +22,17 @@ struct Arguments {
 enum Verb {
     /// List what this machine has and lacks for tests with real servers; exit 1 if anything is missing
     Preflight,
-    /// Build the pinned programs if this machine does not have them yet
-    Build,
+    /// Install pinned programs if this machine does not have them yet, and print their paths
+    Build {
+        /// Default: all
+        programs: Vec<Program>,
+    },
+    /// Run `cargo nextest run` with the pinned programs and a shared cluster
+    Test {
+        /// Arguments for nextest
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<std::ffi::OsString>,
+    },
     /// Start clusters, run a command, end the clusters, and exit with the code of the command
     Run(run::Arguments),
 }
@@ -31,7 +40,8 @@ enum Verb {
 fn main() -> ExitCode {
     let result = match Arguments::parse().command {
         Verb::Preflight => list_prerequisites(),
-        Verb::Build => build(),
+        Verb::Build { programs } => build(&programs),
+        Verb::Test { arguments } => test::run(&arguments),
         Verb::Run(arguments) => run::run(arguments),
     };
     result.unwrap_or_else(|error| {
@@ -56,11 +66,10 @@ fn list_prerequisites() -> Result<ExitCode> {
     Ok(code)
 }
 
-fn build() -> Result<ExitCode> {
-    let begun = Instant::now();
+fn build(programs: &[Program]) -> Result<ExitCode> {
     let mut out = io::stdout().lock();
-    for folder in tools::ensure_all()? {
-        writeln!(out, "{} ({:.1} s)", folder.display(), begun.elapsed().as_secs_f64())?;
+    for program in if programs.is_empty() { Program::value_variants() } else { programs } {
+        writeln!(out, "{}", tools::program(*program)?.display())?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -42,14 +42,14 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: Arguments) -> Result<ExitCode> {
     // First, with signals as usual: a build takes minutes, and Ctrl-C should end it.
-    tools::ensure()?;
-    let path = arguments.renderers.then(tools::path_with_renderers).transpose()?;
+    options(&arguments).iter().try_for_each(Options::install_tools)?;
+    let path = arguments.renderers.then(|| tools::path_with(&[Program::Kustomize, Program::Helm])).transpose()?;
     sys::block_signals(&SIGNALS).context("cannot hold back signals")?;
     let signals = watch_signals()?;
     sys::adopt_orphans().context("cannot become the parent of orphans")?;
     let clusters = Cluster::start_all(options(&arguments))?;
     announce(&clusters)?;
-    let kubeconfigs: Vec<PathBuf> = clusters.iter().map(Cluster::kubeconfig).collect();
+    let kubeconfigs: Vec<PathBuf> = clusters.iter().map(|cluster| cluster.kubeconfig()).collect();
     // A signal that came during the start ends us here, in order.
     if let Ok(signal) = signals.try_recv() {
         return Ok(exit_code(ExitStatus::from_raw(signal.number)));
@@ -73,7 +73,7 @@ fn options(arguments: &Arguments) -> Vec<Options> {
 fn announce(clusters: &[Cluster]) -> Result<()> {
     let mut errors = io::stderr().lock();
     for cluster in clusters {
-        let kubectl = cluster.tools().program(Program::Kubectl);
+        let kubectl = tools::program(Program::Kubectl)?;
         writeln!(errors, "{}: {} --kubeconfig {}", cluster.name(), kubectl.display(), cluster.kubeconfig().display())?;
     }
     Ok(())
@@ -146,7 +146,7 @@ fn watch_signals() -> Result<Receiver<Signal>> {
 }
 
 /// As a shell gives it: 128 and the signal for a command that was killed.
-fn exit_code(status: ExitStatus) -> ExitCode {
+pub(crate) fn exit_code(status: ExitStatus) -> ExitCode {
     let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal)).unwrap_or(1);
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }

@@ -1,0 +1,129 @@
+//! Installs one program from one source into a folder.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, bail};
+
+use crate::pins::{self, Module, Program, Source};
+use crate::{process, tools};
+
+/// Holds the files that a program built from source reads at run time.
+pub(crate) const DATA_DIR: &str = "data";
+pub(crate) const KWOK_STAGES: &str = "stages.yaml";
+
+pub(crate) fn install(program: Program, source: Source, folder: &Path) -> Result<()> {
+    let work = tempfile::tempdir().context("cannot create a folder to build in")?;
+    let work = work.path();
+    match source {
+        Source::Path => bail!("{} is not on PATH", program.file_name()),
+        Source::Conda(package) => {
+            let mut command = Command::new("micromamba");
+            command.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge", package]);
+            command.arg("--prefix").arg(folder);
+            run(command).map(drop)
+        }
+        Source::Debian(package) => unpack_debian(package, work, folder),
+        Source::Go(module, package) => build_go(program, module, package, work, &folder.join("bin")),
+        Source::GoInstall(package) => {
+            let mut command = go(work);
+            command.args(["install", package]).env("GOBIN", folder.join("bin"));
+            run(command).map(drop)
+        }
+        Source::Cargo(package) => {
+            let mut command = Command::new("cargo");
+            command.args(["install", "--locked", "--debug", package, "--root"]).arg(folder);
+            command.arg("--target-dir").arg(work).env("CARGO_PROFILE_DEV_DEBUG", "false");
+            run(command).map(drop)
+        }
+    }
+}
+
+/// Uses private package lists, so it needs no root and leaves the system unchanged.
+fn unpack_debian(package: &str, work: &Path, folder: &Path) -> Result<()> {
+    fs::create_dir_all(work.join("lists/partial"))?;
+    for args in [&["update"][..], &["download", package]] {
+        let mut command = Command::new("apt-get");
+        command.current_dir(work).args(args);
+        command.arg("-o").arg(format!("Dir::State::Lists={}/lists", work.display()));
+        command.arg("-o").arg(format!("Dir::Cache={}", work.display()));
+        run(command)?;
+    }
+    let mut files = fs::read_dir(work)?.flatten().map(|entry| entry.path());
+    let archive = files.find(|path| path.extension().is_some_and(|extension| extension == "deb"));
+    let mut command = Command::new("dpkg-deb");
+    command.arg("--extract").arg(archive.context("apt-get downloaded no package")?).arg(folder);
+    run(command).map(drop)
+}
+
+fn build_go(program: Program, module: &Module, package: &str, work: &Path, bin: &Path) -> Result<()> {
+    fs::write(work.join("go.mod"), module.go_mod)?;
+    fs::write(work.join("go.sum"), module.go_sum)?;
+    let data = bin.join(DATA_DIR);
+    fs::create_dir_all(&data)?;
+    let mut command = go(work);
+    command.args(["build", "-buildvcs=false", "-trimpath", "-tags", module.tags, "-ldflags", &module.ldflags()]);
+    command.arg("-o").arg(bin.join(program.file_name())).arg(package);
+    run(command).context("the Go build failed; modules come through the proxy that `go env GOPROXY` names")?;
+    match program {
+        Program::Kwok => {
+            let (name, folder) = pins::STAGES;
+            let mut kustomize = Command::new(tools::program(Program::Kustomize)?);
+            kustomize.arg("build").arg(module_source(work, name)?.join(folder));
+            fs::write(data.join(KWOK_STAGES), run(kustomize)?).context("cannot write kwok's stages")
+        }
+        // Copied, because Go's module cache may be emptied at any time.
+        Program::Gitea => {
+            let (name, folders) = pins::GITEA_FILES;
+            let source = module_source(work, name)?;
+            folders.iter().try_for_each(|folder| copy_folder(&source.join(folder), &data.join(folder)))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Copies files and folders; folders become writable, unlike those of Go's cache, so that they can be removed.
+fn copy_folder(from: &Path, to: &Path) -> Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let target = to.join(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            copy_folder(&entry.path(), &target)?;
+        } else {
+            fs::copy(entry.path(), target)?;
+        }
+    }
+    Ok(())
+}
+
+/// The folder with the source of a module's dependency.
+fn module_source(work: &Path, name: &str) -> Result<PathBuf> {
+    let mut list = go(work);
+    list.args(["list", "-m", "-f", "{{.Dir}}", name]);
+    let source = run(list).with_context(|| format!("cannot find the source of {name}"))?;
+    Ok(source.trim().into())
+}
+
+/// A `go` command that takes exactly what is pinned, whatever the user's own settings are.
+fn go(dir: &Path) -> Command {
+    let mut command = Command::new("go");
+    command.current_dir(dir).env("GOTOOLCHAIN", "local").env("GOWORK", "off").env("GOFLAGS", "-mod=readonly");
+    command
+}
+
+/// Runs to success and gives what was printed.
+pub(crate) fn run(mut command: Command) -> Result<String> {
+    let program = command.get_program().to_string_lossy().into_owned();
+    // A build of minutes ends with whoever wanted it.
+    let child = process::spawn({
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+    })?;
+    let output = child.wait_with_output().with_context(|| format!("cannot read what {program} prints"))?;
+    if !output.status.success() {
+        bail!("{program}: {}\n{}", output.status, process::last_lines(&String::from_utf8_lossy(&output.stderr)));
+    }
+    String::from_utf8(output.stdout).with_context(|| format!("{program} printed something other than text"))
+}
