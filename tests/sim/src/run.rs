@@ -99,3 +99,10 @@ fn drive(world: &mut World) {
         world.report("hub_loss", what);
     }
 }
+
+/// Runs a seed and shows every step to `observer`, in addition to the invariants.
+pub fn observe(settings: Settings, observer: Box<dyn crate::invariants::Invariant>) {
+    let mut world = World::new(settings.seed, settings.bug, settings.is_told);
+    world.invariants.push(observer);
+    drive(&mut world);
+}

@@ -283,7 +283,7 @@ pub struct World {
     late: BTreeMap<String, net::Late>,
     people: people::People,
     histories: BTreeMap<String, History>,
-    invariants: Vec<Box<dyn Invariant>>,
+    pub(crate) invariants: Vec<Box<dyn Invariant>>,
     violation: Option<Violation>,
     /// Whether faults happen and people work.
     is_rough: bool,

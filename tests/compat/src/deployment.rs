@@ -1,0 +1,297 @@
+//! A stopped fleet: hub directory, spoke directory, CLI context, backup and Git repository, written by the real programs.
+//!
+//! The check starts the current programs on those files, with their wall clock set back to the time of the recording so
+//! that no certificate expires.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::process::Command;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context as _, Result, ensure};
+use hub_core::check::Identities;
+use hub_core::fleet::Fleet as State;
+use hub_server::dir::Dir;
+use hub_server::log::Replicated;
+use hub_store::{Kind, SealingKey, Store};
+use proto_model::wishes::Prune;
+use proto_model::{Digest, object};
+use serde_json::{Value as Json, json};
+use spoke_core::local::{self, Ask, Request};
+use tests_tools::fleet::{self, Fleet, Where};
+use tests_wire::faults::{Faults, Wrong};
+
+use crate::records::{Format, Sample};
+
+const ARCHIVE: &str = "deployment.tar.zst";
+const EXPECTED: &str = "deployment.json";
+const JSON_FIELDS: &str = "json-fields.txt";
+const METRICS: &str = "metrics.txt";
+const HUB_ARGS: [&str; 4] = ["--metrics", "127.0.0.1:0", "--hooks", "127.0.0.1:0"];
+const CLUSTER: &str = "edge";
+const COMMANDS: [&str; 12] = [
+    "status",
+    "get clusters",
+    "get bundles",
+    "get sources",
+    "get tokens",
+    "get audit",
+    "explain edge web --variables",
+    "explain offline",
+    "rollout list",
+    "rollout describe web",
+    "history web",
+    "hub status",
+];
+
+/// Runs a fleet and writes the fixtures. Returns the single records that it came across.
+///
+/// # Errors
+/// A program fails.
+pub fn record(folder: &Path) -> Result<Vec<Sample>> {
+    let mut fleet = Fleet::new()?;
+    fleet.hub_args(&HUB_ARGS);
+    fleet.repo.copy(&crate::checkout().join("tests/compat/repository"))?;
+    let first = fleet.repo.commit("first")?;
+    fleet.start_hub()?;
+    fleet.join_all(&[CLUSTER])?;
+    fleet.wait_settled(&first)?;
+    // A recovery writes a snapshot, which otherwise takes 5,000 entries.
+    fleet.kill_hub();
+    hub_command(&fleet, &["recover", "--dir", "hub"])?;
+    fleet.start_hub()?;
+    fleet.drover(&["hub", "resume"])?;
+    fleet.repo.write("web/more.yaml", &tests_wire::hub::config_map("more", "one"))?;
+    fleet.wait_settled(&fleet.repo.commit("second")?)?;
+    fleet::wait_for("the rollout to end", || Ok(drover_json(&fleet, "rollout describe web")?["state"] == "done"))?;
+    let mut samples = vec![
+        (Format::JoinToken, fleet.drover(&["cluster", "join-token", "--cluster", "offline"])?.trim().into()),
+        (Format::ReplicaToken, fleet.drover(&["hub", "add"])?.trim().into()),
+        (Format::LockFile, fs::read(fleet.repo.dir().join("drover.lock"))?),
+        (Format::PlannerInputs, hub_core::plan::Around::default().encode()),
+    ];
+    samples.extend(admin_messages(&fleet)?);
+    fleet.drover(&["hub", "backup", &fleet.dir().join("backup").to_string_lossy()])?;
+    fleet.kill_spoke(CLUSTER);
+    fleet.kill_hub();
+    samples.extend(bodies(&fleet.hub_dir())?);
+
+    let expected = json!({"recordedAtUnixMillis": unix_millis()?, "stored": stored(&fleet)?});
+    fs::write(folder.join(EXPECTED), format!("{expected:#}\n"))?;
+    fs::remove_file(fleet.spoke_dir(CLUSTER).join("spoke.sock"))?;
+    fs::remove_dir_all(fleet.repo.dir().join(".git/hooks"))?;
+    let mut archive = tar::Builder::new(zstd::Encoder::new(File::create(folder.join(ARCHIVE))?, 19)?);
+    for name in ["hub", "spokes", "source"] {
+        archive.append_dir_all(name, fleet.dir().join(name))?;
+    }
+    for name in ["context.json", "backup"] {
+        archive.append_path_with_name(fleet.dir().join(name), name)?;
+    }
+    archive.into_inner()?.finish()?;
+
+    let fleet = resume(folder)?.0;
+    crate::save_list(&folder.join(JSON_FIELDS), &json_fields(&fleet)?)?;
+    crate::save_list(&folder.join(METRICS), &metrics(&fleet)?)?;
+    Ok(samples)
+}
+
+/// Resumes the released fleet with the current programs, and restores its backup.
+///
+/// # Errors
+/// Stored data is unreadable or changes, or a JSON field or metric is gone.
+pub fn check(folder: &Path) -> Result<()> {
+    let (mut fleet, expected) = resume(folder)?;
+    crate::check_list(&folder.join(JSON_FIELDS), &json_fields(&fleet)?)?;
+    crate::check_list(&folder.join(METRICS), &metrics(&fleet)?)?;
+    fleet.kill_spoke(CLUSTER);
+    fleet.kill_hub();
+    let after = stored(&fleet)?;
+    for key in ["goals", "assignmentRoot", "objects"] {
+        ensure!(after[key] == expected[key], "{key} changed from {:#} to {:#}", expected[key], after[key]);
+    }
+    hub_command(&fleet, &["restore", "backup", "--dir", "restored", "--advertise", "127.0.0.1:0"])?;
+    let restored = read_state(&fleet.dir().join("restored"))?;
+    ensure!(goals(&restored) == expected["goals"], "the backup restores to other goals");
+    Ok(())
+}
+
+/// Unpacks the fleet, checks what it stored, starts it and waits until it has settled.
+fn resume(folder: &Path) -> Result<(Fleet, Json)> {
+    let mut fleet = Fleet::new()?;
+    fs::remove_dir_all(fleet.hub_dir())?;
+    fs::remove_dir_all(fleet.repo.dir())?;
+    tar::Archive::new(zstd::Decoder::new(File::open(folder.join(ARCHIVE))?)?).unpack(fleet.dir())?;
+    let mut expected: Json = serde_json::from_slice(&fs::read(folder.join(EXPECTED))?)?;
+    let found = stored(&fleet)?;
+    ensure!(found == expected["stored"], "the stored files no longer read as {EXPECTED} says, but as {found:#}");
+
+    let clock = Faults::new(fleet.dir().join("clock"))?;
+    let recorded_at = expected["recordedAtUnixMillis"].as_i64().context("no time of recording")?;
+    clock.set(Wrong { clock_millis: recorded_at - unix_millis()?, ..Wrong::default() })?;
+    fleet.env(clock.environment()?);
+    move_to_free_port(&fleet)?;
+    fleet.hub_args(&HUB_ARGS);
+    // A new commit with the same files shows that they still render to the same variants.
+    let head = fleet.repo.commit("no change")?;
+    fleet.start_hub()?;
+    fleet.adopt_spoke(CLUSTER, Where::Memory)?;
+    fleet.wait_settled(&head)?;
+    fleet::wait_for("the spoke to report", || {
+        let status = fleet.status()?;
+        Ok(fleet::bundle(&status, CLUSTER, "main/web").is_some_and(|bundle| bundle["objects"].as_u64() > Some(0)))
+    })?;
+    Ok((fleet, expected["stored"].take()))
+}
+
+/// The recorded port may belong to another process by now.
+fn move_to_free_port(fleet: &Fleet) -> Result<()> {
+    let port_file = fleet.hub_dir().join("port");
+    let (old, new) = (fs::read_to_string(&port_file)?, tests_tools::cluster::free_port()?.to_string());
+    for file in [fleet.context(), fleet.hub_dir().join("hub.json"), fleet.spoke_dir(CLUSTER).join("enrolment.json")] {
+        let text = fs::read_to_string(&file)?;
+        fs::write(&file, text.replace(&format!("127.0.0.1:{old}"), &format!("127.0.0.1:{new}")))?;
+    }
+    Ok(fs::write(port_file, new)?)
+}
+
+/// The digests and objects that a stopped fleet has on disk.
+#[tokio::main]
+async fn stored(fleet: &Fleet) -> Result<Json> {
+    use spoke_core::port::{Cluster as _, Op, Outcome};
+    let state = read_state(&fleet.hub_dir())?;
+    let store = open_store(&fleet.hub_dir())?;
+    for digest in store.list(None, usize::MAX)?.iter().chain(&state.referenced()) {
+        ensure!(store.get(digest)?.is_some_and(|body| Digest::of(&body) == *digest), "body {digest:?} is unreadable");
+    }
+    let cluster = spoke_memory::Memory::open(&fleet.spoke_dir(CLUSTER).join("cluster"), CLUSTER)?;
+    let records = cluster.load().await?;
+    let record = |key: &str| records.get(key).with_context(|| format!("the ledger has no record {key}"));
+    let mut objects = Vec::new();
+    for (identity, tracked) in
+        spoke_core::inventory::Inventory::decode(record("inventory/main/web")?, "main/web")?.objects
+    {
+        let Outcome::Got(Some(live)) = cluster.execute(Op::Get { identity, version: tracked.version }).await else {
+            anyhow::bail!("an object of the inventory is missing");
+        };
+        let object = live.object.context("an object without content")?;
+        let metadata = ["name", "uid", "labels", "annotations"].map(|key| &object["metadata"][key]);
+        objects.push(json!({"metadata": metadata, "podTemplate": object["spec"]["template"]}));
+    }
+    Ok(json!({
+        "stateDigest": Digest::of(&state.encode()),
+        "goals": goals(&state),
+        "assignmentRoot": spoke_core::ledger::Ledger::decode(record("ledger")?)?.root(),
+        "objects": objects,
+    }))
+}
+
+fn goals(state: &State) -> Json {
+    let pairs = |bundle: &hub_core::fleet::Bundle| -> Json {
+        bundle.goal.keys().map(|cluster| json!(state.goal(bundle, *cluster))).collect()
+    };
+    state.bundles.iter().map(|(name, bundle)| (name.clone(), pairs(bundle))).collect()
+}
+
+fn read_state(hub_dir: &Path) -> Result<State> {
+    Ok(hub_raft::read(&Dir::new(hub_dir).raft(), Replicated::new(State::new("")))?.machine.into_fleet())
+}
+
+fn open_store(hub_dir: &Path) -> Result<Store> {
+    let dir = Dir::new(hub_dir);
+    Ok(Store::open(&dir.bodies(), SealingKey::load(&dir.sealing_key())?)?)
+}
+
+fn bodies(hub_dir: &Path) -> Result<Vec<Sample>> {
+    let (state, store) = (read_state(hub_dir)?, open_store(hub_dir)?);
+    let head = state.sources.values().find_map(|source| source.head.as_ref()).context("no head")?;
+    let (mut samples, mut identities) = (Vec::new(), Identities { orphans: true, ..Identities::default() });
+    for digest in store.list(None, usize::MAX)? {
+        let body = store.get(&digest)?.context("a listed body is missing")?.to_vec();
+        match store.kind(&digest)? {
+            _ if digest == head.catalog => samples.push((Format::Catalog, body)),
+            _ if digest == head.defects => samples.push((Format::Defects, body)),
+            Some(Kind::Variant) => samples.push((Format::Variant, body)),
+            Some(Kind::Variables) => samples.push((Format::Variables, body)),
+            Some(Kind::Object) => {
+                identities.objects.insert(object::identity(&serde_json::from_slice(&body)?)?, Prune::Keep);
+            }
+            _ => {}
+        }
+    }
+    samples.push((Format::Identities, identities.encode()));
+    Ok(samples)
+}
+
+fn admin_messages(fleet: &Fleet) -> Result<Vec<Sample>> {
+    let bundle = || Some("main/web".to_owned());
+    let requests = [
+        Ask::Suspend { bundle: bundle(), secs: 600, reason: "fixture".into() },
+        Ask::Status,
+        Ask::Explain { bundle: bundle() },
+        Ask::Inventory { bundle: bundle() },
+        Ask::Resume { bundle: bundle() },
+    ];
+    let mut samples = Vec::new();
+    for ask in requests {
+        let request = serde_json::to_string(&Request { version: local::VERSION, ask })?;
+        let mut socket = UnixStream::connect(fleet.spoke_dir(CLUSTER).join("spoke.sock"))?;
+        writeln!(socket, "{request}")?;
+        let mut response = String::new();
+        BufReader::new(socket).read_line(&mut response)?;
+        samples.extend([(Format::AdminRequest, request.into()), (Format::AdminResponse, response.into())]);
+    }
+    Ok(samples)
+}
+
+fn hub_command(fleet: &Fleet, args: &[&str]) -> Result<()> {
+    let mut command: Command = fleet.command("drover-hub");
+    command.current_dir(fleet.dir()).args(args);
+    fleet::run(command).map(drop)
+}
+
+fn drover_json(fleet: &Fleet, arguments: &str) -> Result<Json> {
+    let mut command = fleet.command("drover");
+    command.args(arguments.split(' ')).args(["-o", "json"]).env("DROVER_CONTEXT", fleet.context());
+    let output = command.output()?;
+    serde_json::from_slice(&output.stdout)
+        .with_context(|| format!("drover {arguments}: {}", String::from_utf8_lossy(&output.stderr)))
+}
+
+fn json_fields(fleet: &Fleet) -> Result<BTreeSet<String>> {
+    fn walk(path: String, value: &Json, found: &mut BTreeSet<String>) {
+        match value {
+            Json::Object(fields) => fields.iter().for_each(|(key, value)| walk(format!("{path}.{key}"), value, found)),
+            Json::Array(items) => items.iter().for_each(|item| walk(format!("{path}[]"), item, found)),
+            _ => {}
+        }
+        found.insert(path);
+    }
+    let mut found = BTreeSet::new();
+    for command in COMMANDS {
+        walk(format!("drover {command}: $"), &drover_json(fleet, command)?, &mut found);
+    }
+    Ok(found)
+}
+
+/// Each metric with its type, and with each of its label names.
+fn metrics(fleet: &Fleet) -> Result<BTreeSet<String>> {
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    let client = reqwest::blocking::Client::builder().no_proxy().build()?;
+    // A metric with labels appears only once it has a value.
+    client.post(format!("{}/hooks/main", fleet.hooks()?)).body("{}").send()?;
+    let text = client.get(format!("{}/metrics", fleet.endpoint("metrics")?)).send()?.text()?;
+    let mut found: BTreeSet<String> =
+        text.lines().filter_map(|line| line.strip_prefix("# TYPE ")).map(str::to_owned).collect();
+    for (name, labels) in text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once('{')) {
+        let labels = labels.split("\",").filter_map(|label| label.split_once('='));
+        found.extend(labels.map(|(label, _)| format!("{name}{{{label}}}")));
+    }
+    Ok(found)
+}
+
+fn unix_millis() -> Result<i64> {
+    Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis().try_into()?)
+}

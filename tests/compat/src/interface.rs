@@ -1,0 +1,89 @@
+//! Interfaces that need no running hub: commands, flags, environment variables, enum values and protobuf files.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Result;
+use tests_tools::fleet::{program, run};
+use tests_tools::{Program, tools};
+
+const FLAGS: &str = "flags.txt";
+const PROTOBUF: &str = "protobuf.binpb";
+
+/// Writes the fixtures.
+///
+/// # Errors
+/// A program fails.
+pub fn record(folder: &Path) -> Result<()> {
+    crate::save_list(&folder.join(FLAGS), &flags()?)?;
+    buf(&["build", "--exclude-source-info", "--output"], &folder.join(PROTOBUF))
+}
+
+/// Checks the `--help` of all three programs against the fixture.
+///
+/// # Errors
+/// A command, flag, flag value or environment variable is gone.
+pub fn check_flags(folder: &Path) -> Result<()> {
+    crate::check_list(&folder.join(FLAGS), &flags()?)
+}
+
+/// Runs `buf breaking` with its strictest rules.
+///
+/// # Errors
+/// A protobuf file has a breaking change.
+pub fn check_protobuf(folder: &Path) -> Result<()> {
+    buf(&["breaking", "--against"], &folder.join(PROTOBUF))
+}
+
+/// Checks the states and hold kinds that JSON output and metric labels carry as plain strings.
+///
+/// # Errors
+/// No match arm yields a released value any more.
+pub fn check_enum_values() -> Result<()> {
+    crate::check_list(&crate::checkout().join("tests/compat/enum-values.txt"), &crate::serde_names::scan()?.1)
+}
+
+fn buf(args: &[&str], image: &Path) -> Result<()> {
+    let mut command = Command::new(tools::program(Program::Buf)?);
+    command.current_dir(crate::checkout().join("proto")).args(args).arg(image);
+    run(command).map(drop)
+}
+
+fn flags() -> Result<BTreeSet<String>> {
+    let mut found = BTreeSet::new();
+    for name in ["drover", "drover-hub", "drover-spoke"] {
+        read_help(name, &[], &mut found)?;
+    }
+    Ok(found)
+}
+
+fn read_help(name: &str, subcommand: &[&str], found: &mut BTreeSet<String>) -> Result<()> {
+    let mut command = Command::new(program(name)?);
+    command.args(subcommand).arg("-h").env_clear().env("COLUMNS", "10000");
+    let prefix = [&[name], subcommand].concat().join(" ");
+    let help = run(command)?;
+    let (mut section, mut flag) = ("", "");
+    for line in help.lines() {
+        let indent = line.len() - line.trim_start().len();
+        let mut words = line.split([' ', ',']).filter(|word| !word.is_empty());
+        if indent == 0 {
+            section = line;
+        } else if section == "Commands:" {
+            if let Some(child) = words.next().filter(|child| indent == 2 && *child != "help") {
+                read_help(name, &[subcommand, &[child]].concat(), found)?;
+            }
+            continue;
+        } else if indent <= 6 {
+            for word in words.take_while(|word| word.starts_with('-')) {
+                flag = word;
+                found.insert(format!("{prefix} {flag}"));
+            }
+        }
+        let between = |start, end| Some(line.split_once(start)?.1.split_once(end)?.0);
+        found.extend(between("[env: ", ['=', ']']).map(|variable| format!("{prefix} ${variable}")));
+        let values = between("[possible values: ", [']', ']']).into_iter().flat_map(|values| values.split(", "));
+        found.extend(values.map(|value| format!("{prefix} {flag}={value}")));
+    }
+    Ok(())
+}

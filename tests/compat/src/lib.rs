@@ -1,0 +1,73 @@
+//! Compatibility with earlier releases. Each module records one kind of fixture and checks the current code against it.
+//! `README.md` lists the fixtures and explains how to add a release.
+
+pub mod baseline;
+pub mod deployment;
+pub mod interface;
+pub mod kube_ledger;
+pub mod records;
+pub mod replay;
+pub mod serde_names;
+pub mod simulation;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// The release that `make test-upgrade` upgrades from.
+pub const BASELINE: &str = "c34722b";
+
+/// The root of the checkout.
+#[must_use]
+pub fn checkout() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// The folder that holds one folder of fixtures for each release.
+#[must_use]
+pub fn fixtures() -> PathBuf {
+    checkout().join("tests/compat/fixtures")
+}
+
+/// Runs a check against the fixtures of every release.
+///
+/// # Errors
+/// The check fails, or the baseline has no fixtures.
+pub fn for_each_release(check: impl Fn(&Path) -> Result<()>) -> Result<()> {
+    ensure!(fixtures().join(BASELINE).is_dir(), "the fixtures of {BASELINE} are missing");
+    for entry in fs::read_dir(fixtures())? {
+        let entry = entry?;
+        let release = entry.file_name();
+        check(&entry.path())
+            .with_context(|| format!("incompatible with {}; see tests/compat/README.md", release.display()))?;
+    }
+    Ok(())
+}
+
+fn save(path: &Path, value: &impl Serialize) -> Result<()> {
+    let mut bytes = Vec::new();
+    ciborium::into_writer(value, &mut bytes)?;
+    Ok(fs::write(path, zstd::encode_all(bytes.as_slice(), 19)?)?)
+}
+
+fn load<T: DeserializeOwned>(path: &Path) -> Result<T> {
+    let file = fs::File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
+    Ok(ciborium::from_reader(zstd::decode_all(file)?.as_slice())?)
+}
+
+fn save_list(path: &Path, lines: &BTreeSet<String>) -> Result<()> {
+    Ok(fs::write(path, lines.iter().map(|line| format!("{line}\n")).collect::<String>())?)
+}
+
+/// A released list may grow, but never lose a line.
+fn check_list(path: &Path, current: &BTreeSet<String>) -> Result<()> {
+    let released = fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    ensure!(!released.is_empty(), "{} is empty", path.display());
+    let missing: Vec<&str> = released.lines().filter(|line| !current.contains(*line)).collect();
+    ensure!(missing.is_empty(), "removed or renamed since {}:\n{}", path.display(), missing.join("\n"));
+    Ok(())
+}

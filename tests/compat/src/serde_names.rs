@@ -1,0 +1,162 @@
+//! The serialized names of every type that derives serde, read from the source.
+//!
+//! This covers rare variants and private types that no byte fixture reaches, and every field of `-o json`. A type may move
+//! or be renamed, and may gain members. Its released members must keep their serialized names and order.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use syn::punctuated::Punctuated;
+use syn::visit::Visit;
+use syn::{Attribute, Expr, ExprLit, Fields, Lit, Meta, Token};
+
+const FILE: &str = "serde-names.txt";
+/// `hub/git` and `hub/render` serialize only for child processes of the same binary.
+const CRATES: [&str; 8] =
+    ["proto/model", "hub/core", "hub/raft", "hub/server", "hub/cli", "spoke/core", "spoke/kube", "spoke/agent"];
+
+/// Writes the fixture.
+///
+/// # Errors
+/// A source file cannot be read or parsed.
+pub fn record(folder: &Path) -> Result<()> {
+    crate::save_list(&folder.join(FILE), &scan()?.0.into_iter().collect())
+}
+
+/// Checks the source against the fixture.
+///
+/// # Errors
+/// A released member was renamed, removed or reordered.
+pub fn check(folder: &Path) -> Result<()> {
+    let released = fs::read_to_string(folder.join(FILE))?;
+    let broken = unmatched(released.lines().collect(), scan()?.0);
+    ensure!(
+        broken.is_empty(),
+        "these types lost or reordered a serialized member; keep the old name with #[serde(rename = \"...\")]:\n{}",
+        broken.join("\n")
+    );
+    Ok(())
+}
+
+/// Released types that no current type extends. Each current type stands for one released type at most.
+#[must_use]
+pub fn unmatched(mut released: Vec<&str>, mut current: Vec<String>) -> Vec<&str> {
+    // The largest released type takes the smallest type that fits it, so a small type cannot take another's match.
+    released.sort_by_key(|line| std::cmp::Reverse(line.split(' ').count()));
+    current.sort_by_key(|line| line.split(' ').count());
+    for may_be_renamed in [false, true] {
+        released.retain(|old| {
+            let extends = |new: &String| {
+                let (mut old, mut new) = (old.split(' '), new.split(' '));
+                let (same_crate, same_name) = (old.next() == new.next(), old.next() == new.next());
+                same_crate && (same_name || may_be_renamed) && old.all(|member| new.any(|other| other == member))
+            };
+            current.iter().position(extends).map(|index| current.remove(index)).is_none()
+        });
+    }
+    released
+}
+
+/// One line for each type (crate, name, members), and the string literals that match arms yield outside of tests.
+pub(crate) fn scan() -> Result<(Vec<String>, BTreeSet<String>)> {
+    let mut scanner = Scanner::default();
+    for name in CRATES {
+        scanner.crate_name = name;
+        scanner.scan(&crate::checkout().join(name).join("src"))?;
+    }
+    Ok((scanner.types, scanner.values))
+}
+
+#[derive(Default)]
+struct Scanner {
+    crate_name: &'static str,
+    types: Vec<String>,
+    values: BTreeSet<String>,
+}
+
+impl Scanner {
+    fn scan(&mut self, path: &Path) -> Result<()> {
+        if path.file_stem().is_some_and(|stem| stem.to_string_lossy().ends_with("tests")) {
+            return Ok(());
+        }
+        if path.is_dir() {
+            return fs::read_dir(path)?.try_for_each(|entry| self.scan(&entry?.path()));
+        }
+        if path.extension().is_some_and(|extension| extension == "rs") {
+            let file = syn::parse_file(&fs::read_to_string(path)?);
+            self.visit_file(&file.with_context(|| format!("cannot parse {}", path.display()))?);
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, name: &syn::Ident, attributes: &[Attribute], members: Vec<String>) {
+        let is_serde = options(attributes, "derive").iter().any(|meta| {
+            meta.path().segments.last().is_some_and(|last| last.ident == "Serialize" || last.ident == "Deserialize")
+        });
+        if !is_serde {
+            return;
+        }
+        let layout = ["rename_all", "rename_all_fields", "tag", "content", "untagged", "transparent"];
+        let layout = layout.iter().filter_map(|key| Some(format!("#{key}={}", serde_option(attributes, key)?)));
+        // One word, so that adding a layout option is a change too.
+        let layout: String = layout.collect();
+        self.types.push(format!("{} {name} [{layout}] {}", self.crate_name, members.join(" ")));
+    }
+}
+
+impl Visit<'_> for Scanner {
+    fn visit_item_mod(&mut self, module: &syn::ItemMod) {
+        if module.ident != "tests" {
+            syn::visit::visit_item_mod(self, module);
+        }
+    }
+
+    fn visit_item_struct(&mut self, item: &syn::ItemStruct) {
+        self.add(&item.ident, &item.attrs, field_names(&item.fields));
+    }
+
+    fn visit_item_enum(&mut self, item: &syn::ItemEnum) {
+        let mut members = Vec::new();
+        for variant in &item.variants {
+            let name = serde_option(&variant.attrs, "rename").unwrap_or_else(|| variant.ident.to_string());
+            members.push(name.clone());
+            members.extend(field_names(&variant.fields).iter().map(|field| format!("{name}.{field}")));
+        }
+        self.add(&item.ident, &item.attrs, members);
+    }
+
+    fn visit_arm(&mut self, arm: &syn::Arm) {
+        self.values.extend(string_literal(&arm.body));
+        syn::visit::visit_arm(self, arm);
+    }
+}
+
+fn field_names(fields: &Fields) -> Vec<String> {
+    let stored = fields.iter().enumerate().filter(|(_, field)| serde_option(&field.attrs, "skip").is_none());
+    let name = |(index, field): (usize, &syn::Field)| {
+        let flattened = serde_option(&field.attrs, "flatten").map(|_| "#flatten".to_owned());
+        let renamed = flattened.or_else(|| serde_option(&field.attrs, "rename"));
+        renamed.unwrap_or_else(|| field.ident.as_ref().map_or_else(|| index.to_string(), ToString::to_string))
+    };
+    stored.map(name).collect()
+}
+
+fn options(attributes: &[Attribute], name: &str) -> Vec<Meta> {
+    let named = attributes.iter().filter(|attribute| attribute.path().is_ident(name));
+    named.flat_map(|one| one.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated)).flatten().collect()
+}
+
+/// The value of `#[serde(key = "value")]`; empty for `#[serde(key)]`.
+fn serde_option(attributes: &[Attribute], key: &str) -> Option<String> {
+    let meta = options(attributes, "serde").into_iter().find(|meta| meta.path().is_ident(key))?;
+    Some(meta.require_name_value().ok().and_then(|pair| string_literal(&pair.value)).unwrap_or_default())
+}
+
+fn string_literal(expression: &Expr) -> Option<String> {
+    match expression {
+        Expr::Lit(ExprLit { lit: Lit::Str(text), .. }) => Some(text.value()),
+        _ => None,
+    }
+}

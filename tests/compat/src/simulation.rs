@@ -1,0 +1,157 @@
+//! Collects logs and ledger records from simulated fleets, keeping those that show a new field, variant or stored message.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use anyhow::{Context as _, Result};
+use ciborium::Value;
+use hub_core::command::{Act, Command, Deed, Entry};
+use hub_core::fleet::Fleet;
+use proto_model::Digest;
+use proto_model::delta::ToHub;
+use spoke_core::inventory::Inventory;
+use tests_sim::Settings;
+use tests_sim::invariants::{Context, Invariant, Seen};
+
+use crate::records::{Format, Sample};
+use crate::replay::Log;
+
+const SEEDS: u64 = 100;
+/// The logs of this many seeds are kept whole.
+const COMPLETE_SEEDS: u64 = 4;
+
+#[derive(Default)]
+struct Collected {
+    keeps_every_entry: bool,
+    logs: Vec<Log>,
+    /// The state at the end of the last log.
+    last: Option<Fleet>,
+    samples: Vec<Sample>,
+    shapes: BTreeSet<String>,
+}
+
+/// Runs the simulation.
+///
+/// # Errors
+/// The hub refuses one of the commands that the simulation does not cover.
+pub fn collect() -> Result<(Vec<Log>, Vec<Sample>)> {
+    let collected = Rc::new(RefCell::new(Collected::default()));
+    for seed in 0..SEEDS {
+        collected.borrow_mut().keeps_every_entry = seed < COMPLETE_SEEDS;
+        let observer = Box::new(Observer(Rc::clone(&collected)));
+        tests_sim::observe(Settings { seed, bug: None, is_told: false }, observer);
+    }
+    let Collected { mut logs, samples, last, .. } = collected.take();
+    logs.push(unsimulated_commands(last.context("the simulation applied no entry")?)?);
+    Ok((logs, samples))
+}
+
+fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
+    let name = fleet.sources.keys().next().context("no source")?.clone();
+    let cluster = fleet.clusters.keys().next().context("no cluster")?.clone();
+    let operator = |deed: Deed| {
+        Command::Operator(Act { request: format!("{deed:?}"), who: "admin".into(), why: "fixture".into(), deed })
+    };
+    let source = |source: &str| Command::Source {
+        source: source.into(),
+        url: "https://git.example.com/moved.git".into(),
+        reference: "main".into(),
+        path: "fleet".into(),
+        verified: true,
+    };
+    let (digest, commit) = (Digest::of(b"fixture"), "0".repeat(40));
+    let commands = [
+        operator(Deed::CreateReplicaToken { id: "r1".into(), secret: digest, expires_unix_millis: u64::MAX }),
+        Command::JoinReplica { token: "r1".into(), replica: 7 },
+        operator(Deed::RemoveReplica(7)),
+        operator(Deed::Backup),
+        operator(Deed::RevokeCluster(cluster.clone())),
+        Command::Declare { source: name.clone(), declared: [].into(), undeclared: [cluster.clone()].into() },
+        operator(Deed::RemoveCluster(cluster)),
+        Command::Rendered { renderings: vec![(digest, digest)] },
+        Command::Collect { renderings: vec![digest] },
+        Command::Rewind { source: name.clone(), commit: commit.clone() },
+        operator(Deed::ApproveRewind { source: name.clone(), commit }),
+        source(&name),
+        source("other"),
+        Command::Forget { source: "other".into() },
+    ];
+    let mut log = Log::new(&fleet);
+    for command in commands {
+        let entry = Entry { parent: fleet.revision, at_unix_millis: fleet.at_unix_millis, commands: vec![command] };
+        fleet.apply(&entry).with_context(|| format!("{entry:?}"))?;
+        log.push(&entry, &fleet);
+    }
+    Ok(log)
+}
+
+struct Observer(Rc<RefCell<Collected>>);
+
+impl Invariant for Observer {
+    fn name(&self) -> &'static str {
+        "fixtures"
+    }
+
+    fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {
+        let mut collected = self.0.borrow_mut();
+        let result = match seen {
+            Seen::Applied { entry, before, after } => collected.entry(entry, before, after),
+            Seen::Said { message: ToHub::Report(report), .. } => {
+                collected.sample(Format::Report, &serde_json::to_vec(report).unwrap_or_default())
+            }
+            Seen::Durable { key, bytes: Some(bytes), .. } => {
+                let pack = key.strip_prefix("bundle/").and_then(|rest| rest.rsplit_once('/'));
+                let pack = pack.map(|(bundle, _)| Format::Pack(bundle.into()));
+                let inventory = Inventory::bundle_of(key).map(|bundle| Format::Inventory(bundle.into()));
+                collected.sample(pack.or(inventory).unwrap_or(Format::Ledger), bytes)
+            }
+            _ => Ok(()),
+        };
+        result.map_err(|error| error.to_string())
+    }
+}
+
+impl Collected {
+    fn entry(&mut self, entry: &Entry, before: &Fleet, after: &Fleet) -> Result<()> {
+        let known = self.shapes.len();
+        self.add_shapes("", &Value::serialized(&(entry, after))?);
+        if self.shapes.len() == known && !self.keeps_every_entry {
+            return Ok(());
+        }
+        if self.last.replace(after.clone()).as_ref() != Some(before) {
+            self.logs.push(Log::new(before));
+        }
+        self.logs.last_mut().context("no log")?.push(entry, after);
+        Ok(())
+    }
+
+    fn sample(&mut self, format: Format, bytes: &[u8]) -> Result<()> {
+        let known = self.shapes.len();
+        let first_line = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        self.add_shapes("", &serde_json::from_slice(first_line)?);
+        if self.shapes.len() > known {
+            self.samples.push((format, bytes.to_vec()));
+        }
+        Ok(())
+    }
+
+    /// Notes each key and text under its parent key. Words with digits or slashes are names or ids, and are left out.
+    fn add_shapes(&mut self, parent: &str, value: &Value) {
+        let shape = |text: &str| -> String {
+            text.split(' ').filter(|word| !word.bytes().any(|byte| byte.is_ascii_digit() || byte == b'/')).collect()
+        };
+        match value {
+            Value::Text(text) => drop(self.shapes.insert(format!("{parent}={}", shape(text)))),
+            Value::Array(items) => items.iter().for_each(|item| self.add_shapes(parent, item)),
+            Value::Map(entries) => {
+                for (key, value) in entries {
+                    self.add_shapes(parent, key);
+                    let key = key.as_text().map(shape).filter(|key| !key.is_empty());
+                    self.add_shapes(key.as_deref().unwrap_or(parent), value);
+                }
+            }
+            _ => {}
+        }
+    }
+}

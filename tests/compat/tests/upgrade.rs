@@ -1,0 +1,192 @@
+//! `make test-upgrade`: a fleet of the baseline release is upgraded in the middle of a rollout.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value as Json, json};
+use tests_tools::fleet::{self, Fleet, Where};
+use tests_tools::{Cluster, Options, Program, sys, tools};
+use tests_wire::hub::config_map;
+use tests_wire::replicas::Replicas;
+
+/// `dark` is offline during the upgrade and comes back with its old spoke.
+const CLUSTERS: [&str; 3] = ["kube", "memory", "dark"];
+
+struct Upgrade {
+    hub: Replicas,
+    kube: Cluster,
+    old: PathBuf,
+    new: PathBuf,
+}
+
+#[test]
+fn a_fleet_is_upgraded_in_the_middle_of_a_rollout() -> Result<()> {
+    let mut upgrade = Upgrade::start_old_fleet()?;
+    let first = upgrade.release_to_canary("one")?;
+    upgrade.approve(&first, "first release")?;
+    let second = upgrade.release_to_canary("two")?;
+    upgrade.hub.fleet.drover(&["hub", "backup", &upgrade.hub.fleet.dir().join("backup").to_string_lossy()])?;
+    upgrade.hub.fleet.kill_spoke("dark");
+    let (workloads, requests) = (upgrade.workloads()?, upgrade.kube.audit()?.len());
+    let (audit, history) = (upgrade.json(&["get", "audit"])?, upgrade.json(&["history", "web"])?);
+
+    upgrade.replicas()?;
+    upgrade.spokes(&["kube", "memory"])?;
+    upgrade.wait_until_applied(&["kube", "memory"], "main/chart", &second)?;
+
+    // From here on the old CLI and one old spoke talk to the new hub.
+    upgrade.hub.fleet.use_programs(&upgrade.old);
+    ensure!(upgrade.json(&["history", "web"])? == history, "the history changed; it was {history:#}");
+    upgrade.ensure_audit_contains(&audit)?;
+    upgrade.wait_for_approval_hold()?;
+    upgrade.hub.fleet.start_spoke("dark")?;
+    upgrade.approve(&second, "after the upgrade")?;
+
+    let now = upgrade.workloads()?;
+    ensure!(now == workloads, "workloads changed from {workloads:#} to {now:#}");
+    let disruptive = upgrade.kube.audit()?.split_off(requests).into_iter().filter(|request| {
+        let is_ours = request.namespace == "shop" && request.resource != "events";
+        is_ours && (request.verb.starts_with("delete") || request.code == 201)
+    });
+    let disruptive: Vec<_> = disruptive.collect();
+    ensure!(disruptive.is_empty(), "the upgrade created or deleted objects: {disruptive:#?}");
+
+    let third = upgrade.release_to_canary("three")?;
+    upgrade.approve(&third, "a release by the new hub")?;
+    let reasons = ["first release", "after the upgrade", "replica 1", "replica 2", "replica 3"].map(String::from);
+    // The hook deleted itself after the first install.
+    upgrade.hub.nothing_is_lost(&reasons, &CLUSTERS, &["migrate"])?;
+    upgrade.restore_old_backup()?;
+    upgrade.ensure_audit_contains(&audit)
+}
+
+impl Upgrade {
+    fn start_old_fleet() -> Result<Self> {
+        let (old, new) = (tests_compat::baseline::programs()?, fleet::programs_dir()?);
+        let kube = Cluster::start(Options::full("kube"))?;
+        let fleet = Fleet::with_programs(&old)?;
+        fleet.repo.copy(&tests_compat::checkout().join("tests/compat/upgrade-repository"))?;
+        fleet.repo.write("web/settings.yaml", &settings("one"))?;
+        let mut hub = Replicas::start_in(fleet, 3, &["--helm", &tools::program(Program::Helm)?.to_string_lossy()])?;
+        hub.fleet.join("kube", Where::Kube(kube.kubeconfig()))?;
+        hub.fleet.join_all(&["memory", "dark"])?;
+        let upgrade = Self { hub, kube, old, new };
+        upgrade.wait_until_applied(
+            &CLUSTERS,
+            "main/chart",
+            upgrade.hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim(),
+        )?;
+        Ok(upgrade)
+    }
+
+    fn release_to_canary(&self, version: &str) -> Result<String> {
+        self.hub.fleet.repo.write("web/settings.yaml", &settings(version))?;
+        let commit = self.hub.fleet.repo.commit(version)?;
+        self.wait_until_applied(&["kube"], "main/web", &commit)?;
+        self.wait_for_approval_hold()?;
+        Ok(commit)
+    }
+
+    fn wait_for_approval_hold(&self) -> Result<()> {
+        let is_held = |status: &Json| {
+            fleet::bundle(status, "memory", "main/web").is_some_and(|bundle| bundle["hold"]["kind"] == "approval")
+        };
+        self.hub.fleet.wait("the second wave to wait for approval", is_held).map(drop)
+    }
+
+    fn approve(&self, commit: &str, reason: &str) -> Result<()> {
+        self.hub.fleet.drover(&["rollout", "approve", "web", "--reason", reason])?;
+        self.wait_until_applied(&CLUSTERS, "main/web", commit)?;
+        fleet::wait_for("the rollout to end", || Ok(self.json(&["rollout", "describe", "web"])?["state"] == "done"))
+    }
+
+    fn wait_until_applied(&self, clusters: &[&str], bundle: &str, commit: &str) -> Result<()> {
+        let is_applied = |one: &Json| {
+            one["commit"] == commit && one["sync"] == "Applied" && one["health"] == "Healthy" && one["hold"].is_null()
+        };
+        let everywhere = |status: &Json| {
+            clusters.iter().all(|cluster| fleet::bundle(status, cluster, bundle).is_some_and(is_applied))
+        };
+        self.hub.fleet.wait(&format!("{bundle} at {commit} in {clusters:?}"), everywhere).map(drop)
+    }
+
+    /// Restarts one replica at a time with the new program, and writes to the log in each mixed state.
+    fn replicas(&mut self) -> Result<()> {
+        self.hub.fleet.use_programs(&self.new);
+        for replica in 1..=3 {
+            sys::send_signal(self.hub.pid(replica)?, libc::SIGTERM)?;
+            fleet::wait_for("the replica to stop", || Ok(!self.hub.runs(replica)?))?;
+            self.hub.begin(replica)?;
+            self.hub.leader()?;
+            let reason = format!("replica {replica}");
+            self.hub.fleet.drover(&["cluster", "join-token", "--cluster", "unused", "--reason", &reason])?;
+            self.hub.wait_level()?;
+        }
+        Ok(())
+    }
+
+    fn spokes(&mut self, clusters: &[&str]) -> Result<()> {
+        let fleet = &mut self.hub.fleet;
+        for cluster in clusters {
+            fleet.kill_spoke(cluster);
+            fleet::wait_for("the spoke to disconnect", || Ok(fleet.cluster(cluster)?["connected"] == false))?;
+            fleet.start_spoke(cluster)?;
+            fleet::wait_for("the spoke to reconnect", || Ok(fleet.cluster(cluster)?["connected"] == true))?;
+        }
+        Ok(())
+    }
+
+    /// Replaces all replicas with one new hub, restored from the backup that the old release wrote.
+    fn restore_old_backup(&mut self) -> Result<()> {
+        (1..=3).for_each(|replica| self.hub.kill(replica));
+        let fleet = &mut self.hub.fleet;
+        CLUSTERS.iter().for_each(|cluster| fleet.kill_spoke(cluster));
+        fleet.use_programs(&self.new);
+        std::fs::remove_dir_all(fleet.hub_dir())?;
+        std::fs::remove_file(fleet.context())?;
+        let mut restore = fleet.command("drover-hub");
+        restore.current_dir(fleet.dir()).args(["restore", "backup", "--dir", "hub", "--advertise", "127.0.0.1:0"]);
+        restore.arg("--context").arg(fleet.context());
+        fleet::run(restore)?;
+        fleet.start_hub()?;
+        fleet.drover(&["hub", "resume"])?;
+        CLUSTERS.iter().try_for_each(|cluster| fleet.cluster(cluster).map(drop))
+    }
+
+    fn ensure_audit_contains(&self, before: &Json) -> Result<()> {
+        let now = self.json(&["get", "audit"])?;
+        let (before, now) = (before["audit"].as_array(), now["audit"].as_array());
+        let (before, now) = before.zip(now).filter(|(before, _)| !before.is_empty()).context("no audit trail")?;
+        ensure!(now.windows(before.len()).any(|part| part == before), "the audit trail {before:#?} became {now:#?}");
+        Ok(())
+    }
+
+    /// The uid and pod template of everything in the real cluster, once old pods have terminated.
+    fn workloads(&self) -> Result<Json> {
+        fleet::wait_for("old pods to terminate", || {
+            Ok(self
+                .kube
+                .kubectl_text(["get", "pods", "-n", "shop", "-l", "app=web", "-o", "name"], "")?
+                .lines()
+                .count()
+                == 1)
+        })?;
+        let kinds = "deployments,replicasets,pods,jobs,configmaps,serviceaccounts";
+        let list: Json =
+            serde_json::from_str(&self.kube.kubectl_text(["get", kinds, "-n", "shop", "-o", "json"], "")?)?;
+        let items = list["items"].as_array().context("kubectl printed no list")?;
+        ensure!(items.iter().any(|item| item["kind"] == "Job"), "no hook ran");
+        let summary =
+            |item: &Json| json!([item["metadata"]["name"], item["metadata"]["uid"], item["spec"]["template"]]);
+        Ok(items.iter().map(summary).collect())
+    }
+
+    fn json(&self, args: &[&str]) -> Result<Json> {
+        Ok(serde_json::from_str(&self.hub.fleet.drover(&[args, &["-o", "json"]].concat())?)?)
+    }
+}
+
+/// The variable puts a digest of the ConfigMap into the pod template, which an upgrade must not change.
+fn settings(version: &str) -> String {
+    config_map("settings", &format!("{version} in ${{cluster.name}}"))
+}
