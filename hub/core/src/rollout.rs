@@ -21,7 +21,9 @@ use serde::{Deserialize, Serialize};
 
 pub use look::{Bounds, Look, Sight, Stand, Wait, awaited, look, slots, stand, why};
 pub use notes::notes;
-pub use places::{Candidate, Place, Places, Waves, at_least_one, by_wave, places, title};
+pub use places::{Candidate, Place, Places, Waves, at_least_one, by_wave, places};
+
+pub use crate::fleet::stored_text::wave_title as title;
 
 use crate::catalog::spec::{Approval, RolloutPolicySpec};
 use crate::command::{Bits, Seen};

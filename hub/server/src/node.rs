@@ -13,6 +13,7 @@ use hub_core::fleet::SessionId;
 use hub_core::plan::Around;
 use hub_core::view::Connection;
 use proto_model::delta::{Hello, level};
+use proto_model::protocol_text::SUSPENDED_LOCALLY;
 use proto_model::{Digest, Health, Report, Sync, limits, suspend};
 use tokio::sync::{Notify, watch};
 
@@ -236,7 +237,7 @@ impl Node {
         let is_meant = |report: &&Arc<Report>| bundle.is_none_or(|name| report.bundle == name);
         let is_here = |report: &&Arc<Report>| {
             let mut problems = report.problems.iter();
-            report.suspended && problems.any(|one| one.message.starts_with(suspend::WORDS_HERE))
+            report.suspended && problems.any(|one| one.message.starts_with(SUSPENDED_LOCALLY))
         };
         reports.filter(is_meant).filter(is_here).map(|report| report.bundle.clone()).collect()
     }

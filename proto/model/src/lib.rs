@@ -14,6 +14,7 @@ pub mod identity;
 pub mod limits;
 pub mod name;
 pub mod object;
+pub mod protocol_text;
 pub mod report;
 pub mod suspend;
 pub mod time;

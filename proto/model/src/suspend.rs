@@ -8,12 +8,6 @@ pub const VERSION: u32 = 1;
 /// The scope of a suspension of the whole cluster, beside names of bundles.
 pub const CLUSTER: &str = "*";
 
-/// How a spoke begins to say in a report that a bundle is left alone since somebody at the cluster said so.
-pub const WORDS_HERE: &str = "is suspended until ";
-
-/// As [`WORDS_HERE`], where the hub said so.
-pub const WORDS_HUB: &str = "is suspended at the hub until ";
-
 /// What a hub has suspended in a cluster, by scope: a full bundle name or [`CLUSTER`].
 pub type Suspensions = BTreeMap<String, Suspension>;
 

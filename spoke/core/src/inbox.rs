@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use proto_model::assign::{Entry, RULES};
 use proto_model::delta::{BodyPart, Delta, VariantPart};
+use proto_model::protocol_text::SPOKE_TOO_OLD;
 use proto_model::variant::APPLY_RULES;
 use proto_model::{Digest, Fence, Object, Variant, limits};
 
@@ -122,12 +123,12 @@ impl Inbox {
             return Ok(());
         };
         let variant = Variant::decode(&bytes).map_err(|error| {
-            format!("spoke too old: {what} says something that this version does not know: {error}")
+            format!("{SPOKE_TOO_OLD}: {what} says something that this version does not know: {error}")
         })?;
         if variant.settings.apply_rules > APPLY_RULES {
             let needed = variant.settings.apply_rules;
             return Err(format!(
-                "spoke too old: {what} needs rules {needed} of applying, and this one knows {APPLY_RULES}"
+                "{SPOKE_TOO_OLD}: {what} needs rules {needed} of applying, and this one knows {APPLY_RULES}"
             ));
         }
         if variant.objects.len() > limits::VARIANT_OBJECTS_MAX {
@@ -208,7 +209,7 @@ impl Inbox {
                 && !RULES.knows(&assignment.rules)
             {
                 return Err(format!(
-                    "spoke too old: bundle {name} was made for rules {:?}, this spoke knows \
+                    "{SPOKE_TOO_OLD}: bundle {name} was made for rules {:?}, this spoke knows \
                      {RULES:?}; upgrade the spoke",
                     assignment.rules
                 ));

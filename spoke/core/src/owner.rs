@@ -3,6 +3,7 @@
 //! An object of a shared kind (namespaces, CRDs) has one label for all its claimants and an
 //! annotation that lists them all, so that claimants apply the same text and do not fight over it.
 
+use proto_model::protocol_text::{NOT_OWNED, OWNED_BY_BUNDLE};
 use proto_model::{Digest, Identity};
 use serde_json::Value as Json;
 
@@ -89,12 +90,12 @@ pub fn objection(ownership: &Ownership, identity: &Identity) -> Option<String> {
     match ownership {
         Ownership::Ours => None,
         Ownership::OtherBundle(bundle) => {
-            Some(format!("belongs to bundle {bundle} of this cluster; remove it from one of the two"))
+            Some(format!("{OWNED_BY_BUNDLE}{bundle} of this cluster; remove it from one of the two"))
         }
         Ownership::OtherHub(hub) => {
-            Some(format!("exists, not ours: {identity} belongs to hub {hub}; delete it or rename yours"))
+            Some(format!("{NOT_OWNED}: {identity} belongs to hub {hub}; delete it or rename yours"))
         }
-        Ownership::Unmarked => Some(format!("exists, not ours: {identity}; delete it or rename yours")),
+        Ownership::Unmarked => Some(format!("{NOT_OWNED}: {identity}; delete it or rename yours")),
     }
 }
 

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
-use proto_model::suspend::{WORDS_HERE, WORDS_HUB};
+use proto_model::protocol_text::{SUSPENDED_AT_HUB, SUSPENDED_LOCALLY};
 
 use super::status::defect_line;
 use super::{short, tone};
@@ -124,8 +124,8 @@ fn explain_bundle(text: &mut String, bundle: &Bundle, look: Look) {
     }
     // What the hold says already is not said twice.
     let is_said = |problem: &&Problem| {
-        let is_suspension =
-            problem.object.is_none() && [WORDS_HERE, WORDS_HUB].iter().any(|words| problem.message.starts_with(words));
+        let is_suspension = problem.object.is_none()
+            && [SUSPENDED_LOCALLY, SUSPENDED_AT_HUB].iter().any(|words| problem.message.starts_with(words));
         if is_suspension && !bundle.suspensions.is_empty() {
             return true;
         }

@@ -1,6 +1,6 @@
 //! What operators do.
 
-use proto_model::{Digest, time};
+use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
 use super::Token;
@@ -130,61 +130,4 @@ pub enum Order {
     },
     /// They follow Git again.
     Unpin,
-}
-
-impl Order {
-    /// The order in words, for the audit trail.
-    fn words(&self, bundle: &str) -> String {
-        let rollout = format!("the rollout of {bundle}");
-        match self {
-            Self::Pause => format!("paused {rollout}"),
-            Self::Resume => format!("resumed {rollout}"),
-            Self::Approve { wave } => format!("approved wave {} of {rollout}", wave + 1),
-            Self::Retry { cluster: None } => format!("retried {rollout}"),
-            Self::Retry { cluster: Some(cluster) } => format!("retried {cluster} in {rollout}"),
-            Self::Skip { cluster } => format!("skipped {cluster} in {rollout}"),
-            Self::Abort => format!("aborted {rollout}"),
-            Self::Supersede => format!("superseded {rollout}"),
-            Self::Expedite => format!("expedited {rollout}"),
-            Self::RollBack { to } => format!("rolled {bundle} back to release {}", to.short()),
-            Self::Unpin => format!("let {bundle} follow Git again"),
-        }
-    }
-}
-
-impl Deed {
-    /// The deed in words, for the audit trail.
-    #[must_use]
-    pub fn words(&self) -> String {
-        match self {
-            Self::CreateToken(token) => {
-                format!("made join token {} for {}", token.id, token.names.join(", "))
-            }
-            Self::RemoveCluster(cluster) => format!("removed cluster {cluster}"),
-            Self::Leave { cluster, deletes_objects: false } => format!("let cluster {cluster} leave"),
-            Self::CreateReplicaToken { id, .. } => format!("made replica token {id}"),
-            Self::RemoveReplica(id) => format!("removed replica {id:016x} of the hub"),
-            Self::Leave { cluster, deletes_objects: true } => {
-                format!("let cluster {cluster} leave, and its objects be deleted")
-            }
-            Self::Suspend { cluster, bundle, span_millis } => {
-                format!("suspended {} for {}", part(cluster, bundle.as_deref()), time::span(span_millis / 1_000))
-            }
-            Self::Backup => "took a backup of the hub".into(),
-            Self::ResumeHub => "let the hub go on after its recovery".into(),
-            Self::Resume { cluster, bundle } => format!("resumed {}", part(cluster, bundle.as_deref())),
-            Self::ReplaceCluster(cluster) => format!("replaced cluster {cluster}"),
-            Self::RevokeCluster(cluster) => format!("revoked cluster {cluster}"),
-            Self::ApproveRewind { source, commit } => {
-                format!("approved the rewind of {source} to {commit}")
-            }
-            Self::Rollout { bundle, order, .. } => order.words(bundle),
-            Self::ApproveDeletions { bundle, .. } => format!("approved deletions of {bundle}"),
-        }
-    }
-}
-
-/// A cluster, or a bundle in it.
-fn part(cluster: &str, bundle: Option<&str>) -> String {
-    bundle.map_or_else(|| format!("cluster {cluster}"), |bundle| format!("{bundle} in cluster {cluster}"))
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto_model::time;
 use serde::{Deserialize, Serialize};
 
-use super::{Cluster, Fleet, Refused};
+use super::{Cluster, Fleet, Refused, stored_text};
 
 /// How a cluster leaves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,10 +51,7 @@ impl Fleet {
         self.can_be_told(name, &cluster)?;
         let since_unix_millis = match &cluster.leaving {
             Some(one) if one.deletes_objects == deletes_objects => {
-                return Ok(format!(
-                    "{name} leaves the fleet since {}; `drover explain {name}` shows how far it is",
-                    time::utc(one.since_unix_millis)
-                ));
+                return Ok(stored_text::cluster_already_leaving(name, one.since_unix_millis));
             }
             Some(one) if !one.deletes_objects => {
                 return Err(Refused::Because(format!(
@@ -81,19 +78,7 @@ impl Fleet {
                 self.tidy_bundle(&bundle);
             }
         }
-        let bundles = if count == 1 { "bundle" } else { "bundles" };
-        Ok(if deletes_objects {
-            format!(
-                "{name} leaves the fleet: its {count} {bundles} are removed with their objects, as far as the deletion \
-                 guard lets them go, and then it is forgotten. `drover status --cluster {name}` shows what is held, and \
-                 `drover rollout approve BUNDLE --deletions` lets it go"
-            )
-        } else {
-            format!(
-                "{name} leaves the fleet: the marks are taken off the objects of its {count} {bundles}, which stay as \
-                 they are, and then it is forgotten. `drover explain {name}` shows how far it is"
-            )
-        })
+        Ok(stored_text::cluster_leaving(name, count, deletes_objects))
     }
 
     /// Whether its spoke could hear that it leaves, and may do what it says.
@@ -120,7 +105,7 @@ impl Fleet {
             return Err(Refused::Because(format!("{name} does not leave, or has not let go of everything")));
         }
         self.forget_cluster(&cluster.clone(), name);
-        self.note("drover-hub", format!("cluster {name} has left the fleet"), "");
+        self.note(stored_text::HUB, stored_text::cluster_left(name), "");
         Ok(())
     }
 
@@ -128,7 +113,7 @@ impl Fleet {
     pub(super) fn remove_cluster(&mut self, name: &str) -> Result<String, Refused> {
         let cluster = self.may_go(name)?;
         self.forget_cluster(&cluster, name);
-        Ok(format!("removed {name} from the fleet; its workloads stay as they are"))
+        Ok(stored_text::cluster_removed(name))
     }
 
     fn forget_cluster(&mut self, cluster: &Cluster, name: &str) {

@@ -22,6 +22,7 @@ mod recover;
 mod replicas;
 mod sources;
 mod steer;
+pub(crate) mod stored_text;
 mod suspend;
 #[cfg(test)]
 mod tests;

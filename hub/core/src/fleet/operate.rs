@@ -6,10 +6,10 @@ use std::sync::Arc;
 use globset::Glob;
 use proto_model::{Digest, limits, name};
 
-use super::{Answer, Audit, Fleet, Refused, Request, TokenState};
+use super::{Answer, Audit, Fleet, Refused, Request, TokenState, stored_text};
 use crate::check;
-use crate::command::{Act, Deed, Order, Token};
-use crate::rollout::{Place, Said, title};
+use crate::command::{Act, Deed, Token};
+use crate::rollout::Said;
 use crate::select::check_label;
 
 impl Fleet {
@@ -113,7 +113,7 @@ impl Fleet {
         if let Some(done) = self.requests.get(&act.request) {
             return Ok(Answer::Operator { request: act.request.clone(), message: done.answer.clone() });
         }
-        let what = self.in_words(&act.deed);
+        let what = stored_text::audit_line(self, &act.deed);
         let message = self.deed(act, moved)?;
         let now = self.at_unix_millis;
         let oldest = now.saturating_sub(limits::REQUEST_KEPT_SECS * 1000);
@@ -130,22 +130,6 @@ impl Fleet {
         Ok(Answer::Operator { request: act.request.clone(), message })
     }
 
-    /// A deed in words, for the audit trail, with the rollout and the wave that it is about.
-    fn in_words(&self, deed: &Deed) -> String {
-        let words = deed.words();
-        let Deed::Rollout { bundle, order, .. } = deed else { return words };
-        let rollout = self.bundles.get(bundle).and_then(|bundle| bundle.rollout.as_deref());
-        let Some(rollout) = rollout.filter(|_| !matches!(order, Order::RollBack { .. } | Order::Unpin)) else {
-            return words;
-        };
-        let place = match order {
-            Order::Approve { wave } => Some(Place { wave: *wave, group: String::new() }),
-            _ => rollout.at.clone(),
-        };
-        let at = place.map(|place| format!(", {}", title(&rollout.policy, &place))).unwrap_or_default();
-        format!("{words}: number {}, release {}{at}", rollout.number, rollout.release.short())
-    }
-
     /// Writes a line of the audit trail.
     pub(super) fn note(&mut self, who: &str, what: String, why: &str) {
         let at_unix_millis = self.at_unix_millis;
@@ -159,34 +143,34 @@ impl Fleet {
         match &act.deed {
             Deed::CreateToken(token) => {
                 self.add_token(token)?;
-                Ok(format!("made join token {}", token.id))
+                Ok(stored_text::join_token_created(&token.id))
             }
             Deed::CreateReplicaToken { id, secret, expires_unix_millis } => {
                 self.add_replica_token(id, *secret, *expires_unix_millis)
             }
             // Who is a replica stands in the log beside Fleet; here it is written down.
-            Deed::RemoveReplica(id) => Ok(format!("removed replica {id:016x}")),
+            Deed::RemoveReplica(id) => Ok(stored_text::replica_removed(*id)),
             Deed::RemoveCluster(name) => self.remove_cluster(name),
             Deed::Leave { cluster, deletes_objects } => self.leave(cluster, *deletes_objects, moved),
             Deed::Suspend { cluster, bundle, span_millis } => {
                 self.suspend(cluster, bundle.as_deref(), *span_millis, (&act.who, &act.why))
             }
             Deed::Resume { cluster, bundle } => self.resume(cluster, bundle.as_deref()),
-            Deed::Backup => Ok("the backup follows".into()),
+            Deed::Backup => Ok(stored_text::BACKUP_STARTED.into()),
             Deed::ResumeHub => self.go_on(),
             Deed::ReplaceCluster(name) => self.replace_cluster(name, moved),
             Deed::RevokeCluster(name) => {
                 let cluster = self.clusters.get_mut(name).ok_or_else(|| Refused::unknown("cluster", name))?;
                 cluster.revoked = true;
                 cluster.revoked_at = self.revision + 1;
-                Ok(format!("revoked the certificates of {name}; its stream ends now"))
+                Ok(stored_text::cluster_revoked(name))
             }
             Deed::ApproveRewind { source, commit } => {
                 let known = self.sources.get_mut(source).ok_or_else(|| Refused::unknown("source", source))?;
                 match &mut known.rewind {
                     Some(rewind) if rewind.commit == *commit => {
                         rewind.approved = true;
-                        Ok(format!("{source} may go back to {commit}"))
+                        Ok(stored_text::rewind_approved(source, commit))
                     }
                     Some(rewind) => Err(Refused::Because(format!(
                         "{source} waits to go back to {}, not to {commit}; approve what you have \
@@ -220,7 +204,7 @@ impl Fleet {
             next.approved.insert(*cluster, next.goal.get(cluster).copied());
         }
         self.bundles.insert(bundle.into(), Arc::new(next));
-        Ok(format!("approved the deletions of {bundle} in {} clusters", held.len()))
+        Ok(stored_text::deletions_approved(bundle, held.len()))
     }
 
     /// Another cluster takes the name: a new incarnation, a new key, everything is sent anew.
@@ -260,9 +244,6 @@ impl Fleet {
             }
         }
         moved.insert(number);
-        Ok(format!(
-            "{name} may join anew as incarnation {incarnation}; make it a token with \
-             `drover cluster join-token --cluster {name}`"
-        ))
+        Ok(stored_text::cluster_replaced(name, incarnation))
     }
 }

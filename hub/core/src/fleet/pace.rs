@@ -8,7 +8,7 @@ use proto_model::{Digest, Health, Sync};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use super::{Bundle, Fleet};
+use super::{Bundle, Fleet, stored_text};
 use crate::catalog::Guard;
 use crate::catalog::spec::{OnFailure, RolloutPolicySpec};
 use crate::command::{Bits, Order, Pair};
@@ -128,8 +128,8 @@ impl Fleet {
             rollout.before = cut_short.map(|last| last.before.clone()).unwrap_or_default();
             bundle.count_on(&mut rollout, self.clock_millis);
             if self.is_rejected(bundle, &bundle.goal) {
-                let why = "it brings back what failed or was aborted".to_owned();
-                rollout.state = State::Aborted(Said { who: "drover-hub".into(), why });
+                let why = stored_text::REPEATS_FAILED_CONTENT.to_owned();
+                rollout.state = State::Aborted(Said { who: stored_text::HUB.into(), why });
             }
             rollout
         });

@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use proto_model::{Digest, time};
+use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
-use super::{Bundle, Cluster, Fleet, Refused, Source, Suspensions};
+use super::{Bundle, Cluster, Fleet, Refused, Source, Suspensions, stored_text};
 use crate::command::{Counted, Pair, Recounted};
 
 /// The epoch of a hub that was never recovered.
@@ -41,7 +41,7 @@ impl Fleet {
         self.bundles =
             self.bundles.iter().map(|(name, bundle)| (name.clone(), Arc::new(stale(name, bundle)))).collect();
         self.recovery = Some(Recovery { at_unix_millis: now_unix_millis, state_unix_millis });
-        self.note("drover-hub", format!("recovered from the state of {}", time::utc(state_unix_millis)), "");
+        self.note(stored_text::HUB, stored_text::hub_recovered(state_unix_millis), "");
         self
     }
 
@@ -169,13 +169,7 @@ impl Fleet {
             bundle
         };
         self.bundles = self.bundles.iter().map(|(name, bundle)| (name.clone(), anew(bundle))).collect();
-        let late = self.uncounted().count();
-        let waits = match late {
-            0 => String::new(),
-            1 => "; one cluster has not said yet what it holds, and is left as it is until then".into(),
-            late => format!("; {late} clusters have not said yet what they hold, and are left as they are until then"),
-        };
-        Ok(format!("the hub goes on, and moves clusters to what Git says{waits}"))
+        Ok(stored_text::hub_resumed(self.uncounted().count()))
     }
 
     /// Forgets lost content that nothing is assigned of any more, and nothing wants.

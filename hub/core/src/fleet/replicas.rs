@@ -3,7 +3,7 @@
 use proto_model::{Digest, limits};
 use serde::{Deserialize, Serialize};
 
-use super::{Fleet, Refused};
+use super::{Fleet, Refused, stored_text};
 
 /// A token for one new replica.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ impl Fleet {
         }
         let token = ReplicaToken { secret, expires_unix_millis: expires, replica: None };
         self.replica_tokens.insert(id.into(), token);
-        Ok(format!("made replica token {id}"))
+        Ok(stored_text::replica_token_created(id))
     }
 
     /// A replica joins. Idempotent: a repetition by the same one changes nothing.
@@ -47,7 +47,7 @@ impl Fleet {
             )));
         }
         known.replica = Some(replica);
-        self.note("drover-hub", format!("replica {replica:016x} joined the hub with token {token}"), "");
+        self.note(stored_text::HUB, stored_text::replica_joined(replica, token), "");
         Ok(())
     }
 }

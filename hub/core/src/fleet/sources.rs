@@ -2,7 +2,7 @@
 
 use proto_model::{limits, name};
 
-use super::{Fleet, Refused, Rewind, Source};
+use super::{Fleet, Refused, Rewind, Source, stored_text};
 
 impl Fleet {
     pub(super) fn set_source(&mut self, source: &str, url: &str, reference: &str, path: &str) -> Result<(), Refused> {
@@ -15,11 +15,7 @@ impl Fleet {
         if !same {
             if let Some(head) = known.and_then(|one| one.head.as_ref()) {
                 let head = &head.commit;
-                self.note(
-                    "drover-hub",
-                    format!("{source} is read from another place: its head {head} is forgotten"),
-                    "",
-                );
+                self.note(stored_text::HUB, stored_text::source_moved(source, &head), "");
             }
             let fresh = Source { url: url.into(), reference: reference.into(), path: path.into(), ..Source::default() };
             self.sources.insert(source.into(), fresh);

@@ -7,7 +7,7 @@ use imbl::{OrdMap, OrdSet};
 use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
 
-use super::{Bundle, Fleet, Refused, Release};
+use super::{Bundle, Fleet, Refused, Release, stored_text};
 use crate::command::{Order, Pair};
 use crate::rollout::{Rollout, Said, State};
 
@@ -56,7 +56,7 @@ impl Fleet {
         }
         self.follow_up(&mut bundle);
         self.bundles.insert(name.into(), Arc::new(bundle));
-        Ok(format!("{name}: {message}"))
+        Ok(stored_text::rollout_result(name, &message))
     }
 
     /// What clusters were taken back from is given to them once more.
@@ -65,8 +65,7 @@ impl Fleet {
         self.follow_up(&mut bundle);
         let sets_out = bundle.next.is_none();
         self.bundles.insert(name.into(), Arc::new(bundle));
-        let when = if sets_out { "now" } else { "once those that go back are there" };
-        format!("{name}: what Git wants is tried again {when}")
+        stored_text::retried_after_rollback(name, sets_out)
     }
 
     fn unpin(&mut self, name: &str, mut bundle: Bundle) -> Result<String, Refused> {
@@ -74,7 +73,7 @@ impl Fleet {
         let (release, _) = pinned.ok_or_else(|| Refused::Because(format!("{name} follows Git already")))?;
         self.follow_up(&mut bundle);
         self.bundles.insert(name.into(), Arc::new(bundle));
-        Ok(format!("{name} follows Git again, and is no longer held at release {}", release.short()))
+        Ok(stored_text::unpinned(name, release))
     }
 
     /// Takes a bundle back to a release that is kept.
@@ -98,11 +97,7 @@ impl Fleet {
         self.set_back(&mut bundle, goal);
         bundle.pinned = Some((to, said));
         self.bundles.insert(name.into(), Arc::new(bundle));
-        Ok(format!(
-            "{name} goes back to release {} of commit {}, and stays there until `drover rollback {name} --unpin`",
-            to.short(),
-            release.commit
-        ))
+        Ok(stored_text::rolled_back(name, to, &release.commit))
     }
 
     /// What clusters would run of a bundle if it went back to a release: what they had of it, where that is remembered,
@@ -191,11 +186,6 @@ impl Bundle {
     }
 }
 
-fn trusting() -> String {
-    let minutes = limits::IMPAIRED_SECS_MAX / 60;
-    format!("goes on; for {minutes} minutes silence counts for what it is, also where the hub may be the cause")
-}
-
 impl Rollout {
     /// Clusters that failed have all their time again, whatever they say until then.
     fn wait_anew(&mut self, clusters: &RoaringBitmap, now_millis: u64) {
@@ -223,7 +213,7 @@ impl Rollout {
         if matches!(self.state, State::Failed(_)) {
             self.state = State::Running;
         }
-        Ok(format!("waits anew for {} clusters", clusters.len()))
+        Ok(stored_text::clusters_retried(clusters.len()))
     }
 
     /// Carries an order out, and says what was done; or why not.
@@ -234,7 +224,7 @@ impl Rollout {
                 self.state = State::Running;
                 let late: RoaringBitmap = self.late.keys().copied().collect();
                 self.wait_anew(&(&self.failed.0 | &late), now_millis);
-                return Ok("goes on with what was aborted".into());
+                return Ok(stored_text::RETRIED_AFTER_ABORT.into());
             }
             (_, State::Done) if !matches!(order, Order::Retry { .. } | Order::Skip { .. }) => {
                 return Err("its rollout is done".into());
@@ -247,17 +237,17 @@ impl Rollout {
         Ok(match order {
             Order::Pause => {
                 self.state = State::Paused(said);
-                "paused; nobody else is given the new content, and what is under way is ended".into()
+                stored_text::PAUSED.into()
             }
-            Order::Resume if self.state == State::Running => trusting(),
+            Order::Resume if self.state == State::Running => stored_text::resumed_while_impaired(),
             Order::Resume => {
                 let had_failed = matches!(self.state, State::Failed(_));
                 self.state = State::Running;
                 if !had_failed {
-                    return Ok("goes on".into());
+                    return Ok(stored_text::RESUMED.into());
                 }
                 self.forgiven.0 |= &self.failed.0;
-                "goes on; clusters that failed so far do not count any more".into()
+                stored_text::RESUMED_AFTER_FAILURE.into()
             }
             // The last one is that of the clusters that match none.
             Order::Approve { wave } if *wave as usize > self.policy.waves.len() => {
@@ -265,24 +255,24 @@ impl Rollout {
             }
             Order::Approve { wave } => {
                 self.approved.insert(*wave, said);
-                format!("approved wave {}", wave + 1)
+                stored_text::wave_approved(*wave)
             }
             Order::Retry { .. } => self.retry(clusters, now_millis)?,
             Order::Skip { cluster } => {
                 self.skipped.0.extend(clusters);
-                format!("leaves {cluster} out of this rollout")
+                stored_text::cluster_skipped(cluster)
             }
             Order::Expedite => {
                 self.expedited = Some(said);
                 if matches!(self.state, State::Paused(_)) {
-                    return Ok("will go on without soak, windows and budgets once it is resumed".into());
+                    return Ok(stored_text::EXPEDITED_WHILE_PAUSED.into());
                 }
                 self.state = State::Running;
-                "goes on without soak, windows and budgets".into()
+                stored_text::EXPEDITED.into()
             }
             Order::Abort | Order::Supersede if !is_over => {
                 self.state = State::Aborted(said);
-                "ended where it was".into()
+                stored_text::ABORTED.into()
             }
             Order::Abort | Order::Supersede | Order::RollBack { .. } | Order::Unpin => {
                 return Err("its rollout is over".into());

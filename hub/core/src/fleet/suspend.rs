@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use proto_model::limits;
 use proto_model::suspend::CLUSTER;
-use proto_model::{limits, time};
 use serde::{Deserialize, Serialize};
 
-use super::{Fleet, Refused};
+use super::{Fleet, Refused, stored_text};
 use crate::command::Lapsed;
 
 /// What is suspended in a cluster, by scope: a full bundle name or [`CLUSTER`].
@@ -27,11 +27,6 @@ pub struct Suspension {
     pub at_unix_millis: u64,
     /// When it ends.
     pub until_unix_millis: u64,
-}
-
-/// A scope in words.
-fn words<'a>(cluster: &'a str, scope: &'a str) -> String {
-    if scope == CLUSTER { cluster.to_owned() } else { format!("{scope} in {cluster}") }
 }
 
 impl Fleet {
@@ -57,7 +52,7 @@ impl Fleet {
             if all.get(scope).is_some_and(|one| one.id == *id) {
                 all.remove(scope);
                 self.keep_suspensions(cluster, all);
-                self.note("drover-hub", format!("the suspension of {} is over", words(cluster, scope)), "");
+                self.note(stored_text::HUB, stored_text::suspension_expired(cluster, scope), "");
             }
         }
     }
@@ -110,12 +105,7 @@ impl Fleet {
             )));
         }
         self.suspensions.insert(cluster.into(), all);
-        Ok(format!(
-            "suspended {} until {}: nothing of it is changed, drift neither; `drover resume {cluster}{}` ends it before",
-            words(cluster, scope),
-            time::utc(until_unix_millis),
-            bundle.map(|name| format!(" {name}")).unwrap_or_default()
-        ))
+        Ok(stored_text::suspended(cluster, bundle, until_unix_millis))
     }
 
     /// Ends a suspension before its time.
@@ -126,17 +116,14 @@ impl Fleet {
         let scope = bundle.unwrap_or(CLUSTER);
         let mut all = self.suspensions_of(cluster);
         let ended = all.remove(scope);
-        let others: Vec<String> = all
-            .iter()
-            .map(|(scope, one)| format!("{} until {}", words(cluster, scope), time::utc(one.until_unix_millis)))
-            .collect();
+        let others: Vec<String> =
+            all.iter().map(|(scope, one)| stored_text::suspension(cluster, scope, one.until_unix_millis)).collect();
         if ended.is_none() {
             let others = if others.is_empty() { "nothing".to_owned() } else { others.join(", ") };
-            let what = words(cluster, scope);
+            let what = stored_text::scope_name(cluster, scope);
             return Err(Refused::Because(format!("{what} is not suspended at the hub; suspended there is: {others}")));
         }
         self.keep_suspensions(cluster, all);
-        let still = if others.is_empty() { String::new() } else { format!("; still suspended: {}", others.join(", ")) };
-        Ok(format!("resumed {}{still}", words(cluster, scope)))
+        Ok(stored_text::resumed(cluster, scope, &others))
     }
 }

@@ -75,18 +75,6 @@ pub fn places(policy: &RolloutPolicySpec, clusters: &[Candidate<'_>]) -> Places 
     places
 }
 
-/// A place as people know it.
-#[must_use]
-pub fn title(policy: &RolloutPolicySpec, place: &Place) -> String {
-    let wave = policy.waves.get(place.wave as usize);
-    let name = match wave.and_then(|wave| wave.name.as_ref()) {
-        Some(name) => name.clone(),
-        None if wave.is_none() => "the clusters that match no wave".into(),
-        None => format!("wave {}", place.wave + 1),
-    };
-    if place.group.is_empty() { name } else { format!("{name}, {}", place.group) }
-}
-
 /// What an amount is of some clusters, where none would mean that nothing ever moves.
 #[must_use]
 pub fn at_least_one(amount: Amount, total: u64) -> u64 {

@@ -1,6 +1,7 @@
 //! Why a cluster is not at its goal. Holds are derived from Fleet and what spokes said; only those
 //! of the guard and of operators are stored.
 
+use proto_model::protocol_text::{NOT_OWNED, OWNED_BY_BUNDLE, SPOKE_TOO_OLD, WAITS_FOR_BUNDLE};
 use proto_model::report::ObjectProblem;
 use proto_model::{Health, Sync, time};
 
@@ -266,19 +267,15 @@ pub(super) fn of_state(place: &Place<'_>, view: &BundleView) -> Option<Hold> {
         return found;
     }
     if let Some(message) = place.connection.and_then(|one| one.nack.as_ref()) {
-        let kind = if message.contains("too old") { HoldKind::SpokeTooOld } else { HoldKind::Refused };
+        let kind = if message.contains(SPOKE_TOO_OLD) { HoldKind::SpokeTooOld } else { HoldKind::Refused };
         return Some(hold(kind, None, format!("its spoke refused the change: {message}")));
     }
     of_report(view)
 }
 
-/// How a spoke begins to say that an object is not the bundle's.
-const OWNED: [&str; 2] = ["exists, not ours", BELONGS];
-const BELONGS: &str = "belongs to bundle ";
-
 /// The bundle that a spoke says is in the way.
 fn other_bundle(problem: &ObjectProblem) -> Option<String> {
-    let rest = ["waits for bundle ", BELONGS].iter().find_map(|words| problem.message.strip_prefix(words))?;
+    let rest = [WAITS_FOR_BUNDLE, OWNED_BY_BUNDLE].iter().find_map(|words| problem.message.strip_prefix(words))?;
     rest.split([' ', ',', ';', ':']).next().map(str::to_owned)
 }
 
@@ -290,7 +287,8 @@ fn of_report(view: &BundleView) -> Option<Hold> {
         return Some(Hold { bundle: other_bundle(first), ..hold(HoldKind::Dependency, since, first.message.clone()) });
     }
     let foreign = report.sync == Sync::Failed && report.health != Health::Healthy;
-    let is_owned = |problem: &&ObjectProblem| OWNED.iter().any(|words| problem.message.starts_with(words));
+    let is_owned =
+        |problem: &&ObjectProblem| [NOT_OWNED, OWNED_BY_BUNDLE].iter().any(|words| problem.message.starts_with(words));
     if !foreign || !is_owned(&first) {
         return None;
     }

@@ -1,7 +1,8 @@
 //! What is left alone for a while, and who wants that: at the hub, which Fleet knows, or at the cluster, which its spoke
 //! reports.
 
-use proto_model::suspend::{CLUSTER, WORDS_HERE};
+use proto_model::protocol_text::SUSPENDED_LOCALLY;
+use proto_model::suspend::CLUSTER;
 use proto_model::{Report, time};
 
 use super::hold::hold;
@@ -41,7 +42,8 @@ pub(super) fn of_bundle(
     let mut all: Vec<Suspended> =
         found.map(|(scope, one)| at_hub(cluster, scope, one, connection, says_suspended)).into_iter().collect();
     let problems = report.into_iter().flat_map(|report| &report.problems);
-    let mut words = problems.filter(|one| one.object.is_none()).filter_map(|one| one.message.strip_prefix(WORDS_HERE));
+    let mut words =
+        problems.filter(|one| one.object.is_none()).filter_map(|one| one.message.strip_prefix(SUSPENDED_LOCALLY));
     // An older spoke does not say where it was told.
     let message = match words.next() {
         Some(rest) => format!("suspended at the cluster until {rest}; `drover-spoke resume` there ends it"),

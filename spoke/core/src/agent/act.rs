@@ -1,6 +1,7 @@
 //! What a bundle does next: in order, stage by stage, as far as requests allow.
 
 use proto_model::assign::{Assignment, Entry};
+use proto_model::protocol_text::WAITS_FOR_BUNDLE;
 use proto_model::variant::{Dependency, Drift, Until};
 use proto_model::{Health, Identity, ObjectProblem, limits};
 
@@ -316,9 +317,9 @@ impl Agent {
             };
             let name = &dependency.bundle;
             let message = if matches!(self.ledger.entries.get(name), Some(Entry::Run(_))) {
-                format!("waits for bundle {name} ({until})")
+                format!("{WAITS_FOR_BUNDLE}{name} ({until})")
             } else {
-                format!("waits for bundle {name} ({until}), which is not assigned to this cluster")
+                format!("{WAITS_FOR_BUNDLE}{name} ({until}), which is not assigned to this cluster")
             };
             ObjectProblem { object: None, is_final: false, message }
         };

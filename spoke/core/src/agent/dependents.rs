@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use proto_model::ObjectProblem;
 use proto_model::assign::Entry;
+use proto_model::protocol_text::WAITS_FOR_BUNDLE;
 
 use super::Agent;
 
@@ -40,7 +41,7 @@ impl Agent {
             let has_objects = bundle.slots.keys().any(|identity| !identity.kind.is_shared());
             has_objects && self.went_with(other).contains(name) && !self.leads_to(name, other)
         })?;
-        let message = format!("waits for bundle {other}, which depends on it, to go first");
+        let message = format!("{WAITS_FOR_BUNDLE}{other}, which depends on it, to go first");
         Some(ObjectProblem { object: None, is_final: false, message })
     }
 

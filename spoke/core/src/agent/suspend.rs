@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use proto_model::assign::Entry;
+use proto_model::protocol_text::{SUSPENDED_AT_HUB, SUSPENDED_LOCALLY};
 use proto_model::suspend as told;
 use proto_model::{ObjectProblem, limits, report};
 
@@ -343,8 +344,8 @@ pub(super) fn looks(bundle: &mut Bundle, now: u64, steps_max: usize, needs: impl
 /// Why nothing of a bundle is changed; the hub tells by these words where it was said.
 fn problem(origin: Origin, one: &Suspension) -> ObjectProblem {
     let place = match origin {
-        Origin::Cluster => told::WORDS_HERE,
-        Origin::Hub => told::WORDS_HUB,
+        Origin::Cluster => SUSPENDED_LOCALLY,
+        Origin::Hub => SUSPENDED_AT_HUB,
     };
     let words = format!("{place}{}{}", time::utc(one.until_unix_millis), because(&one.reason, &one.by));
     ObjectProblem { object: None, is_final: false, message: report::cut(&words) }

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use proto_model::ask::{Change, compare};
 use proto_model::assign::Entry;
+use proto_model::protocol_text::NOT_OWNED;
 use proto_model::variant::Adopt;
 use proto_model::{Identity, name as names};
 use serde_json::Value as Json;
@@ -235,7 +236,7 @@ impl Agent {
         match (&adoption.asked, outcome) {
             (Some(owner), Outcome::Listed(found)) if !found.is_empty() => {
                 let message = format!(
-                    "exists, not ours: {identity} belongs to {owner}, which is still there; remove that without its \
+                    "{NOT_OWNED}: {identity} belongs to {owner}, which is still there; remove that without its \
                      objects, and it is taken over"
                 );
                 self.stand_back(&name, &identity, message);
@@ -248,7 +249,7 @@ impl Agent {
                     return;
                 }
                 let message = format!(
-                    "exists, not ours: {identity} has the mark of {owner}, and whether that is still there can't be \
+                    "{NOT_OWNED}: {identity} has the mark of {owner}, and whether that is still there can't be \
                      told: {failure}"
                 );
                 self.stand_back(&name, &identity, message);
@@ -281,7 +282,7 @@ impl Agent {
             return;
         }
         let message = format!(
-            "exists, not ours: {identity} differs at {}; make them alike, delete it, or let the bundle take it over \
+            "{NOT_OWNED}: {identity} differs at {}; make them alike, delete it, or let the bundle take it over \
              with `adopt: always`",
             shown(&pointers)
         );
