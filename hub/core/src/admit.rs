@@ -1,10 +1,11 @@
 //! Who may attach: what a Hello presents against what Fleet knows.
 
 use proto_model::delta::{Hello, Refusal};
+use proto_model::variant::BASELINE_APPLY_RULES;
 use proto_model::{Digest, Fence};
 
 use crate::command::{Command, Quarantine};
-use crate::fleet::{Cluster, Fleet, SessionId};
+use crate::fleet::{Cluster, Fleet, SPOKE_RULES_LEVEL, SessionId};
 
 /// Knows again what this hub said itself, and nothing that a spoke made up.
 pub trait Vouch {
@@ -35,6 +36,20 @@ impl Admitted {
             incarnation: said(fleet, self.session.incarnation),
         }
     }
+}
+
+/// The command that stores the apply rules from a spoke's Hello; `None` if they are stored already, or while a replica could
+/// not read the command.
+#[must_use]
+pub fn spoke_rules(fleet: &Fleet, cluster: &str, session: SessionId, reported: u32) -> Option<Command> {
+    let known = fleet.clusters.get(cluster).filter(|known| known.session_id() == session)?;
+    let apply_rules = reported.max(BASELINE_APPLY_RULES);
+    (fleet.level >= SPOKE_RULES_LEVEL && known.supported_rules() != apply_rules).then(|| Command::SpokeRules {
+        cluster: cluster.to_owned(),
+        incarnation: session.incarnation,
+        session: session.number,
+        apply_rules,
+    })
 }
 
 /// What brings a quarantine into the log.
@@ -194,6 +209,7 @@ mod tests {
             since_unix_millis: 0,
             leaving: None,
             counted_in: 0,
+            apply_rules: None,
         }
     }
 
@@ -211,6 +227,7 @@ mod tests {
             suspends: 0,
             suspended: false,
             recounts: 0,
+            apply_rules: 0,
         }
     }
 

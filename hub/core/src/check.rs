@@ -35,6 +35,11 @@ pub trait Facts {
         Some(Vec::new())
     }
 
+    /// The apply rules that a spoke must support to run a variant; `None` while its body is missing.
+    fn required_rules(&self, _: &Digest) -> Option<u32> {
+        Some(0)
+    }
+
     /// Whether a table of variables has a value for all that a variant uses.
     fn fits(&self, _: &Pair) -> bool {
         true
@@ -66,6 +71,13 @@ pub fn loss(fleet: &Fleet, (name, bundle): (&str, &Bundle), cluster: u32, facts:
 #[must_use]
 pub fn keeps(known: &Cluster, bundle: &Bundle) -> bool {
     known.is_undeclared() && bundle.declared
+}
+
+/// The apply rules that a variant needs, if the spoke of a cluster does not support them.
+#[must_use]
+pub fn unsupported_rules(fleet: &Fleet, facts: &impl Facts, cluster: u32, variant: &Digest) -> Option<u32> {
+    let (_, known) = fleet.by_number(cluster)?;
+    facts.required_rules(variant).filter(|required| *required > known.supported_rules())
 }
 
 /// Whether an operator let exactly this move go.

@@ -202,6 +202,17 @@ pub enum Command {
     Level(u32),
     /// So many milliseconds of fleet time went by since the last entry that said so, by the leader's monotonic clock.
     Pass(u64),
+    /// A spoke connected that supports other apply rules than are stored for its cluster.
+    SpokeRules {
+        /// Name of the cluster.
+        cluster: String,
+        /// Incarnation of the cluster.
+        incarnation: u64,
+        /// The spoke's session. The command is refused once a later session exists.
+        session: u64,
+        /// The newest apply rules that the spoke supports.
+        apply_rules: u32,
+    },
 }
 
 impl Command {

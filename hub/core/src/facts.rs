@@ -85,6 +85,10 @@ impl Facts for Shelf {
         variant.zip(variables).is_some_and(|(known, variables)| known.meta.fits(variables))
     }
 
+    fn required_rules(&self, variant: &Digest) -> Option<u32> {
+        self.variants.get(variant).map(|known| known.meta.apply_rules)
+    }
+
     fn depends_on(&self, variant: &Digest) -> Option<Vec<Dependency>> {
         self.variants.get(variant).map(|known| known.meta.depends_on.clone())
     }

@@ -236,6 +236,7 @@ impl Waiting {
             },
             // Whoever joins after a recovery has not said what it holds.
             Some(Command::Enrol { .. }) if fleet.was_recovered() => self.all_dirty = true,
+            Some(Command::SpokeRules { .. }) => self.all_dirty = true,
             // With a cluster goes what it counted for the guard.
             Some(Command::Declare { .. } | Command::Left { .. } | Command::Recount(_)) => self.all_dirty = true,
             _ => {}

@@ -100,7 +100,8 @@ fn drafts<'a, 'b>(
         let Some((name, bundle)) = known.filter(|_| seen.insert(name)) else { continue };
         let members = survey.members(name, bundle, &mut lost);
         let mut draft = Draft::new(name, bundle, members);
-        let able = &draft.members.off - barred(survey, fleet, name, bundle);
+        let able =
+            &draft.members.off - barred(survey, fleet, name, bundle) - draft.members.unsupported(&survey.standing);
         draft.losses = lost.of(name, bundle, &able & &draft.members.losing);
         let told: RoaringBitmap = draft.losses.keys().copied().collect();
         draft.open = (&able - &draft.members.losing - &draft.members.blind) | told;

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use proto_model::ask::Answer;
-use proto_model::assign::{self, Entry, RULES};
-use proto_model::delta::{Delta, HeldEntry, Hello, RECOUNTS, Recount, Refusal, ToHub};
+use proto_model::assign::{self, Entry};
+use proto_model::delta::{Delta, HeldEntry, Hello, Recount, Refusal, ToHub};
 use proto_model::{Digest, Fence, Report, Variables, limits, suspend};
 
 use crate::fleet::{Bundle, Cluster, Fleet, Suspensions};
@@ -186,7 +186,8 @@ impl Session {
     /// # Errors
     /// Why the spoke must not be served. The shell has checked the certificate and the MAC before.
     pub fn open(hello: &Hello, target: Option<Target>, level: Option<Digest>) -> Result<Self, Refusal> {
-        if !hello.rules.knows(&RULES) || (target.is_none() && hello.recounts < RECOUNTS) {
+        // Every released spoke can recount. Other features are checked per bundle, by the planner.
+        if target.is_none() && hello.recounts == 0 {
             return Err(Refusal::TooOld);
         }
         let fresh = hello.fence.hub_id.is_empty();

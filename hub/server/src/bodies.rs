@@ -254,6 +254,10 @@ impl Facts for Bodies {
         meta.zip(variables).is_some_and(|(meta, variables)| meta.fits(&variables))
     }
 
+    fn required_rules(&self, variant: &Digest) -> Option<u32> {
+        self.meta(variant).map(|meta| meta.apply_rules)
+    }
+
     fn depends_on(&self, variant: &Digest) -> Option<Vec<Dependency>> {
         self.meta(variant).map(|meta| meta.depends_on.clone())
     }

@@ -130,7 +130,8 @@ pub struct RuleVersions {
     pub health: u32,
 }
 
-/// The rules of this build.
+/// Frozen, because it is part of every assignment's digest and spokes reject a higher one. New behaviour raises
+/// [`APPLY_RULES`](crate::variant::APPLY_RULES) instead.
 pub const RULES: RuleVersions = RuleVersions { binding: 1, ordering: 1, health: 1 };
 
 impl RuleVersions {

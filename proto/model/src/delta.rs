@@ -43,6 +43,8 @@ pub struct Hello {
     pub suspended: bool,
     /// Version of the recounts that it gives, [`RECOUNTS`]; 0 from a spoke that gives none.
     pub recounts: u32,
+    /// The newest [`APPLY_RULES`](crate::variant::APPLY_RULES) that it supports; 0 from a spoke that predates this field.
+    pub apply_rules: u32,
 }
 
 /// From the hub to a spoke.

@@ -86,8 +86,11 @@ pub struct Settings {
     pub apply_rules: u32,
 }
 
-/// The rules of applying of this build. 1: the wishes of objects ([`crate::Wishes`]) are carried out.
+/// The newest apply rules that this build supports. Raise it for every setting or annotation that older spokes would reject or
+/// ignore, and require the new version only of variants that use the feature. `docs/upgrading.md` lists the versions.
 pub const APPLY_RULES: u32 = 1;
+/// The apply rules that every released spoke supports: the annotations of [`crate::Wishes`].
+pub const BASELINE_APPLY_RULES: u32 = 1;
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()

@@ -165,6 +165,7 @@ fn hello() -> impl Strategy<Value = Hello> {
             suspends: words.1,
             suspended: words.2,
             recounts: words.3,
+            apply_rules: words.3 / 2,
         })
 }
 

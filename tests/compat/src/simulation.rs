@@ -61,7 +61,15 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
         verified: true,
     };
     let (digest, commit) = (Digest::of(b"fixture"), "0".repeat(40));
+    let session = fleet.clusters[&cluster].session_id();
     let commands = [
+        Command::Level(hub_core::fleet::LEVEL),
+        Command::SpokeRules {
+            cluster: cluster.clone(),
+            incarnation: session.incarnation,
+            session: session.number,
+            apply_rules: 2,
+        },
         operator(Deed::CreateReplicaToken { id: "r1".into(), secret: digest, expires_unix_millis: u64::MAX }),
         Command::JoinReplica { token: "r1".into(), replica: 7 },
         operator(Deed::RemoveReplica(7)),

@@ -74,6 +74,7 @@ impl Spoke {
             asks: ask::VERSION,
             suspends: suspend::VERSION,
             recounts: 0,
+            apply_rules: 0,
             suspended: false,
         };
         Ok(Self {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use proto_model::{Digest, limits, name};
 
-use super::{Bundle, Cluster, Fleet, Head, Staged};
+use super::{Bundle, Cluster, Fleet, Head, SessionId, Staged};
 use crate::command::{BundleHead, Command, Entry, GoalPart, Observation, Observations, Pair, Publish, Quarantine};
 
 /// What a command answers to whoever proposed it.
@@ -128,6 +128,9 @@ impl Fleet {
             Command::Left { cluster } => self.left(cluster)?,
             Command::JoinReplica { token, replica } => self.join_replica(token, *replica)?,
             Command::Level(level) => self.raise(*level)?,
+            Command::SpokeRules { cluster, incarnation, session, apply_rules } => {
+                self.set_spoke_rules(cluster, SessionId { incarnation: *incarnation, number: *session }, *apply_rules)?;
+            }
             Command::Pass(millis) => self.clock_millis += millis,
         }
         Ok(Answer::Done)
@@ -340,6 +343,15 @@ impl Fleet {
         Ok(())
     }
 
+    fn set_spoke_rules(&mut self, cluster: &str, session: SessionId, apply_rules: u32) -> Result<(), Refused> {
+        let known = self.clusters.get_mut(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
+        if known.session_id() != session {
+            return Err(Refused::Because(format!("cluster {cluster} has a newer session")));
+        }
+        known.apply_rules = Some(apply_rules);
+        Ok(())
+    }
+
     fn quarantine(&mut self, cluster: &str, reason: Quarantine) -> Result<(), Refused> {
         let known = self.clusters.get_mut(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
         known.quarantine.get_or_insert(reason);
@@ -426,6 +438,7 @@ impl Fleet {
             since_unix_millis: self.at_unix_millis,
             leaving: None,
             counted_in: 0,
+            apply_rules: None,
         })
     }
 

@@ -48,7 +48,7 @@ mod tests {
     fn it_never_falls_and_an_older_version_stops() {
         let mut fleet = Fleet::new("h");
         let entry = |parent, level| Entry { parent, at_unix_millis: 0, commands: vec![Command::Level(level)] };
-        assert!(fleet.apply(&entry(0, LEVEL)).is_err());
+        assert!(fleet.apply(&entry(0, fleet.level)).is_err());
         assert_eq!((too_new(&entry(0, LEVEL)), too_new(&entry(0, LEVEL + 1))), (None, Some(LEVEL + 1)));
         assert!(fleet.apply(&entry(0, LEVEL + 1)).is_ok());
         assert_eq!(fleet.level, LEVEL + 1);

@@ -32,6 +32,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
 use proto_model::assign::Entry as Held;
+use proto_model::variant::BASELINE_APPLY_RULES;
 use proto_model::{Digest, Fence};
 use serde::{Deserialize, Serialize};
 
@@ -51,12 +52,14 @@ use crate::command::{Gap, GoalPart, HeadsPart, Pair, Quarantine, Token};
 /// The format that this version writes.
 pub const FORMAT: u8 = 1;
 /// The level of behaviour of [`Fleet::apply`] that this version supports.
-pub const LEVEL: u32 = 3;
+pub const LEVEL: u32 = 4;
 /// The level at which every log begins, whichever version reads it. It stays when [`LEVEL`] rises: a replica without a
 /// snapshot applies the log from its first entry, and must make of it what older ones made.
 const FIRST_LEVEL: u32 = 3;
 /// The level from which on there are rollouts.
 pub const ROLLOUT_LEVEL: u32 = 3;
+/// The first level at which the apply rules of each spoke are stored.
+pub const SPOKE_RULES_LEVEL: u32 = 4;
 
 /// The replicated value.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -215,6 +218,9 @@ pub struct Cluster {
     /// The epoch in which it said what it holds; it is asked once in each but the first.
     #[serde(default)]
     pub counted_in: u64,
+    /// The newest apply rules that its spoke supports; `None` until a spoke reports more than the baseline.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub apply_rules: Option<u32>,
 }
 
 /// One session of a spoke: later ones are greater.
@@ -231,6 +237,12 @@ impl Cluster {
     #[must_use]
     pub fn session_id(&self) -> SessionId {
         SessionId { incarnation: self.incarnation, number: self.session }
+    }
+
+    /// The newest apply rules that variants assigned to this cluster may need.
+    #[must_use]
+    pub fn supported_rules(&self) -> u32 {
+        self.apply_rules.unwrap_or(BASELINE_APPLY_RULES)
     }
 
     /// Labels as selectors see them: those from Git win over those of the token.

@@ -219,6 +219,7 @@ impl Fleet {
         cluster.key = None;
         cluster.token = None;
         cluster.uid = None;
+        cluster.apply_rules = None;
         // Session tokens name their incarnation, so the counter may begin anew.
         cluster.session = 0;
         cluster.presented = 0;

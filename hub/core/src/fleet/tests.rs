@@ -24,17 +24,22 @@ mod parting;
 mod queue;
 mod recovery;
 mod rollout;
+mod skew;
 mod steering;
 mod unproved;
 mod whole;
 
 /// Facts of a world in which a variant's digest names its objects.
 #[derive(Default)]
-struct World(BTreeMap<Digest, Identities>, BTreeMap<Digest, Vec<Dependency>>);
+struct World(BTreeMap<Digest, Identities>, BTreeMap<Digest, Vec<Dependency>>, BTreeMap<Digest, u32>);
 
 impl Facts for World {
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
         self.0.get(&pair.variant).cloned().map(Arc::new)
+    }
+
+    fn required_rules(&self, variant: &Digest) -> Option<u32> {
+        Some(self.2.get(variant).copied().unwrap_or(0))
     }
 
     fn depends_on(&self, variant: &Digest) -> Option<Vec<Dependency>> {

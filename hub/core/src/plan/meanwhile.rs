@@ -45,7 +45,8 @@ pub(super) fn meanwhile(
     open -= &around.heard.away;
     let mut joins: BTreeMap<Pair, RoaringBitmap> = BTreeMap::new();
     let mut permits = Vec::new();
-    for (cluster, pair) in newcomers(fleet, draft, &open).into_iter().filter(|(_, pair)| facts.fits(pair)) {
+    let new = newcomers(fleet, draft, &open).into_iter();
+    for (cluster, pair) in new.filter(|(cluster, pair)| can_run(fleet, facts, *cluster, pair)) {
         joins.entry(pair).or_default().insert(cluster);
     }
     for (cluster, pair, permit) in returned(fleet, (facts, hub), around, draft, rollout, open) {
@@ -53,6 +54,10 @@ pub(super) fn meanwhile(
         permits.extend((permit != Permit::default()).then_some((cluster, permit, 0)));
     }
     Meanwhile { joins: joins.into_iter().map(|(pair, clusters)| (pair, Bits(clusters))).collect(), permits }
+}
+
+fn can_run(fleet: &Fleet, facts: &impl Facts, cluster: u32, pair: &Pair) -> bool {
+    facts.fits(pair) && check::unsupported_rules(fleet, facts, cluster, &pair.variant).is_none()
 }
 
 /// Clusters that have nothing of a bundle: what the others had before the rollout under way began is theirs. Clusters that
@@ -109,7 +114,8 @@ fn returned(
     let losses = check::Losses::new(fleet, facts).of(draft.name, &then, able);
     let harmless = losses.into_iter().filter(|(_, loss)| check::is_harmless(loss, [hub, &bundle.guard]));
     let moves = harmless.filter_map(|(cluster, loss)| {
-        let pair = fleet.pair_of(bundle.proved.get(&cluster).copied()).filter(|pair| facts.fits(pair))?;
+        let pair =
+            fleet.pair_of(bundle.proved.get(&cluster).copied()).filter(|pair| can_run(fleet, facts, cluster, pair))?;
         let is_free = !takes_from_others(fleet, facts, draft.name, cluster, &pair);
         is_free.then(|| (cluster, pair, loss.permit(hub)))
     });

@@ -19,6 +19,8 @@ pub(super) struct Standing {
     pub(super) uncounted: RoaringBitmap,
     /// Those on their way out of the fleet.
     pub(super) leaving: RoaringBitmap,
+    /// Clusters by the newest apply rules that their spokes support.
+    by_rules: BTreeMap<u32, RoaringBitmap>,
     /// Rises whenever labels change.
     pub(super) labels: u64,
 }
@@ -46,7 +48,16 @@ impl Standing {
         }
     }
 
+    /// Clusters whose spokes do not support these apply rules.
+    pub(super) fn older_than(&self, rules: u32) -> RoaringBitmap {
+        self.by_rules.range(..rules).fold(RoaringBitmap::new(), |all, (_, clusters)| all | clusters)
+    }
+
     fn note(&mut self, number: u32, cluster: Option<&Cluster>, fleet: &Fleet) {
+        self.by_rules.values_mut().for_each(|clusters| put(clusters, number, false));
+        if let Some(cluster) = cluster {
+            self.by_rules.entry(cluster.supported_rules()).or_default().insert(number);
+        }
         put(&mut self.undeclared, number, cluster.is_some_and(Cluster::is_undeclared));
         put(&mut self.uncounted, number, cluster.is_some_and(|one| !fleet.is_counted(one)));
         put(&mut self.leaving, number, cluster.is_some_and(|one| one.leaving.is_some()));

@@ -49,6 +49,8 @@ pub(super) struct Members {
     unread: RoaringBitmap,
     /// The bundles that the goal depends on, and in which clusters.
     depends: Vec<(Dependency, RoaringBitmap)>,
+    /// Clusters by the apply rules that their goal needs.
+    required_rules: BTreeMap<u32, RoaringBitmap>,
     placed: Placed,
 }
 
@@ -129,13 +131,20 @@ impl Members {
         for (_, clusters) in &mut self.depends {
             *clusters -= &changed;
         }
-        let mut known: BTreeMap<Digest, Option<Vec<Dependency>>> = BTreeMap::new();
+        self.required_rules.values_mut().for_each(|clusters| *clusters -= &changed);
+        let mut known: BTreeMap<Digest, Option<(Vec<Dependency>, u32)>> = BTreeMap::new();
         for cluster in changed {
             self.look_at(cluster, bundle, lost);
             let goal = lost.fleet().goal(bundle, cluster).map(|pair| pair.variant);
             let Some(goal) = goal else { continue };
-            match known.entry(goal).or_insert_with(|| lost.facts().depends_on(&goal)) {
-                Some(all) => all.iter().for_each(|one| self.depend(one, cluster)),
+            match known
+                .entry(goal)
+                .or_insert_with(|| lost.facts().depends_on(&goal).zip(lost.facts().required_rules(&goal)))
+            {
+                Some((all, rules)) => {
+                    all.iter().for_each(|one| self.depend(one, cluster));
+                    self.required_rules.entry(*rules).or_default().insert(cluster);
+                }
                 None => put(&mut self.unread, cluster, true),
             }
         }
@@ -171,6 +180,12 @@ impl Members {
         }
         let places = Arc::new(place(fleet, &clusters, policy, &aside));
         self.placed = Placed { policy: Some(policy.clone()), labels, clusters, aside, waves: by_wave(&places), places };
+    }
+
+    /// Clusters whose spokes are too old for their goal.
+    pub(super) fn unsupported(&self, standing: &Standing) -> RoaringBitmap {
+        let too_old = self.required_rules.iter().map(|(rules, clusters)| standing.older_than(*rules) & clusters);
+        too_old.fold(RoaringBitmap::new(), |all, clusters| all | clusters)
     }
 
     /// The clusters of each place of its rollout.

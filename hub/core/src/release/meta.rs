@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::bind::{self, BindError, Use};
 use proto_model::object::{BadObject, identity};
-use proto_model::variant::{APPLY_RULES, Binds, Dependency, OnRemoval};
+use proto_model::variant::{BASELINE_APPLY_RULES, Binds, Dependency, OnRemoval};
 use proto_model::{Digest, HealthCheck, Identity, Object, Settings, Variables, Variant, Wishes};
 use serde_json::{Value as Json, json};
 
@@ -20,6 +20,8 @@ pub struct VariantMeta {
     pub on_removal: OnRemoval,
     /// Bundles that must be there first.
     pub depends_on: Vec<Dependency>,
+    /// The apply rules that a spoke must support.
+    pub apply_rules: u32,
     /// The objects, in the order of the variant.
     pub objects: Vec<ObjectMeta>,
 }
@@ -71,7 +73,9 @@ impl VariantMeta {
     /// From what can be told of the objects, in the variant's order.
     #[must_use]
     pub fn new(settings: &Settings, objects: Vec<ObjectMeta>) -> Self {
+        let required = objects.iter().map(ObjectMeta::required_rules);
         Self {
+            apply_rules: required.fold(settings.apply_rules, u32::max),
             binds: settings.binds.clone(),
             on_removal: settings.on_removal,
             depends_on: settings.depends_on.clone(),
@@ -83,8 +87,7 @@ impl VariantMeta {
     /// the rules of applying that they need. A spoke that does not know those refuses it.
     #[must_use]
     pub fn variant(&self, settings: &Settings, health: Vec<HealthCheck>) -> Variant {
-        let asks = self.objects.iter().any(|object| object.wishes != Wishes::default());
-        let apply_rules = if asks { APPLY_RULES } else { settings.apply_rules };
+        let apply_rules = self.apply_rules;
         let objects = self.objects.iter().map(|object| object.digest).collect();
         Variant { settings: Settings { health, apply_rules, ..settings.clone() }, objects }
     }
@@ -144,6 +147,10 @@ impl ObjectMeta {
         // What can't be read was a defect of the rendering.
         let wishes = Wishes::read_live(&manifest);
         Ok(Self { digest, identity, api_version, labels, uses: bind::uses(&manifest, &settings.binds)?, wishes })
+    }
+
+    fn required_rules(&self) -> u32 {
+        if self.wishes == Wishes::default() { 0 } else { BASELINE_APPLY_RULES }
     }
 
     /// What of its manifest health checks select by.

@@ -3,6 +3,8 @@
 
 use proto_model::{Assignment, Permit, Variables};
 
+use proto_model::assign::RULES;
+
 use super::*;
 use crate::fleet::Suspension;
 
@@ -57,6 +59,7 @@ fn hello(fence: Fence, root: Digest) -> Hello {
         suspends: 0,
         suspended: false,
         recounts: 1,
+        apply_rules: 0,
     }
 }
 

@@ -9,7 +9,7 @@ use super::turn::Turns;
 use super::{BundleView, Connection, Defect, Memory, Place};
 use crate::check::{self, Doubt};
 use crate::command::{Gap, Quarantine};
-use crate::fleet::{Cluster, Fleet, Leaving};
+use crate::fleet::{Cluster, Fleet, Leaving, SPOKE_RULES_LEVEL};
 
 /// A stated reason why a cluster is not at its goal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -213,6 +213,9 @@ pub(super) fn of_bundle(
     if let Some(held) = place.bundle.held.get(&place.known.number) {
         return Some(of_guard(fleet, memory, place, held.since_unix_millis));
     }
+    if let Some(hold) = of_old_spoke(fleet, memory, place) {
+        return Some(hold);
+    }
     let turn = turns.hold(place, view);
     // What goes over moves with whom it goes to, and that one's turn counts.
     let is_going = view.goal_variant.is_none();
@@ -228,6 +231,22 @@ pub(super) fn of_bundle(
         let message = format!("{message} (it keeps what it had meanwhile)");
         Some(hold(HoldKind::Defect, *since_unix_millis, message))
     })
+}
+
+/// The goal needs a feature that the connected spoke lacks. An offline spoke may be upgraded by the time it connects.
+fn of_old_spoke(fleet: &Fleet, memory: &impl Memory, place: &Place<'_>) -> Option<Hold> {
+    let number = place.known.number;
+    let is_connected = place.connection.is_some_and(|one| one.connected);
+    let goal = fleet.goal(place.bundle, number).filter(|_| is_connected && !place.bundle.has_goal(number))?;
+    let required = check::unsupported_rules(fleet, memory, number, &goal.variant)?;
+    let next_step = if fleet.level < SPOKE_RULES_LEVEL {
+        "finish upgrading the hub replicas, then upgrade drover-spoke in this cluster".to_owned()
+    } else {
+        format!("the spoke supports version {}; upgrade drover-spoke in this cluster", place.known.supported_rules())
+    };
+    let message =
+        format!("the new release needs apply rules version {required}: {next_step}. Other bundles are not held");
+    Some(hold(HoldKind::SpokeTooOld, None, message))
 }
 
 /// What waits since the hub came back from an older state.

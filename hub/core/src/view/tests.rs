@@ -26,6 +26,10 @@ impl Default for Fleet {
 }
 
 impl Facts for Desk {
+    fn required_rules(&self, variant: &Digest) -> Option<u32> {
+        Some(if *variant == pair("new feature").variant { 2 } else { 0 })
+    }
+
     fn identities(&self, _: &Pair) -> Option<Arc<Identities>> {
         let identity =
             Identity { kind: GroupKind::of("v1", "ConfigMap"), namespace: "shop".into(), name: "web".into() };
@@ -260,6 +264,16 @@ fn a_spoke_that_is_too_old_says_so() {
     let mut desk = Desk::new();
     desk.connections.get_mut("a").unwrap().nack = Some("spoke too old: binding 2".into());
     assert!(desk.hold().starts_with("spokeTooOld"));
+}
+
+#[test]
+fn a_goal_that_needs_a_newer_spoke_names_the_next_step() {
+    let mut desk = Desk::new();
+    desk.publish("c2", Some("new feature"));
+    assert!(desk.hold().contains("finish upgrading the hub replicas"), "{}", desk.hold());
+    desk.apply(Command::Level(crate::fleet::SPOKE_RULES_LEVEL));
+    let hold = desk.hold();
+    assert!(hold.starts_with("spokeTooOld") && hold.contains("version 2: the spoke supports version 1"), "{hold}");
 }
 
 #[test]

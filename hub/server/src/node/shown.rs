@@ -22,6 +22,10 @@ impl Facts for Node {
         self.bodies.fits(pair)
     }
 
+    fn required_rules(&self, variant: &Digest) -> Option<u32> {
+        self.bodies.required_rules(variant)
+    }
+
     fn depends_on(&self, variant: &Digest) -> Option<Vec<Dependency>> {
         self.bodies.depends_on(variant)
     }

@@ -100,7 +100,8 @@ pub async fn dispatch(hub: Arc<Hub>) {
             }
         }
         // What is suspended is told again once somebody lets a recovered hub go on.
-        if before.fleet().recovery.is_some() && now.fleet().recovery.is_none() {
+        let is_resumed = before.fleet().recovery.is_some() && now.fleet().recovery.is_none();
+        if is_resumed || before.fleet().level != now.fleet().level {
             hub.node.nudge_all();
         }
         before = now;

@@ -147,6 +147,8 @@ struct Live<'a> {
     came_with: u64,
     /// What it holds, as far as it said so to a hub that lost it.
     counting: Counting,
+    /// The apply rules from the spoke's Hello.
+    apply_rules: u32,
 }
 
 impl<'a> Live<'a> {
@@ -213,6 +215,7 @@ impl<'a> Live<'a> {
             // Without a hub's id nothing vouches for the number.
             came_with: if hello.fence.hub_id.is_empty() { 0 } else { hello.fence.generation },
             counting: Counting::default(),
+            apply_rules: hello.apply_rules,
         })
     }
 
@@ -227,6 +230,7 @@ impl<'a> Live<'a> {
             if let Err(end) = self.prepare() {
                 return end;
             }
+            self.store_spoke_rules().await;
             self.part().await;
             let stream = Arc::clone(&self.stream);
             let step = tokio::select! {
@@ -291,6 +295,16 @@ impl<'a> Live<'a> {
             Item::Refused(reason) => return Err(End::Refused(reason)),
         });
         Ok(())
+    }
+
+    /// Not part of `attach`, because the hub may reach the level that stores the rules while the stream is open.
+    async fn store_spoke_rules(&mut self) {
+        let command = admit::spoke_rules(self.hub.state().fleet(), self.cluster, self.id, self.apply_rules);
+        if let Some(command) = command
+            && let Err(error) = self.hub.leader.command(command).await
+        {
+            debug!(cluster = self.cluster, %error, "cannot store the spoke's apply rules; will retry");
+        }
     }
 
     /// Says that a cluster which leaves has let go of everything, once its spoke has stored that it holds nothing.

@@ -260,6 +260,7 @@ impl Spoke {
             asks: self.asks,
             suspends: 0,
             recounts: 0,
+            apply_rules: 0,
             suspended: false,
         }
     }

@@ -26,6 +26,7 @@ impl From<&Hello> for msg::Hello {
             suspends: hello.suspends,
             suspended: hello.suspended,
             recounts: hello.recounts,
+            apply_rules: hello.apply_rules,
         }
     }
 }
@@ -55,6 +56,7 @@ impl TryFrom<msg::Hello> for Hello {
             suspends: hello.suspends,
             suspended: hello.suspended,
             recounts: hello.recounts,
+            apply_rules: hello.apply_rules,
         })
     }
 }

@@ -87,6 +87,7 @@ impl Agent {
             suspends: suspend::VERSION,
             suspended: !self.ledger.hub_suspensions.is_empty(),
             recounts: delta::RECOUNTS,
+            apply_rules: proto_model::variant::APPLY_RULES,
         };
         let sent =
             reports().map(|report| (report.bundle.clone(), Sent { digest: report.digest(), last: None })).collect();

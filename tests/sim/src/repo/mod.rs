@@ -14,7 +14,7 @@ use hub_core::catalog::spec::RolloutPolicySpec;
 use hub_core::catalog::{Guard, GuardSpec};
 use hub_core::command::{Gap, Pair};
 use hub_core::publish;
-use proto_model::variant::{APPLY_RULES, Adopt, Binds, Dependency, Drift, Ignore, OnRemoval, Until};
+use proto_model::variant::{Adopt, BASELINE_APPLY_RULES, Binds, Dependency, Drift, Ignore, OnRemoval, Until};
 use proto_model::{Digest, Settings, Value, Variables, Wishes};
 use roaring::RoaringBitmap;
 use serde_json::Value as Json;
@@ -244,7 +244,7 @@ pub(crate) fn render(bundle: &Bundle, is_b: bool, bodies: &mut Bodies) -> Digest
         adopt: bundle.adopt,
         on_removal: if bundle.orphans { OnRemoval::Orphan } else { OnRemoval::Delete },
         replaces: bundle.replaces.iter().map(|name| full(name)).collect(),
-        apply_rules: if bundle.items.iter().any(asks) { APPLY_RULES } else { 0 },
+        apply_rules: if bundle.items.iter().any(asks) { BASELINE_APPLY_RULES } else { 0 },
         ..Settings::default()
     };
     let manifests = bundle.items.iter().map(|(key, item)| item.manifest(key, is_b));

@@ -115,13 +115,13 @@ fn what_is_let_go_again_on_its_way_over_may_be_deleted() {
     let mut settled = Hub {
         fleet: hub.fleet.clone(),
         waiting: Waiting::new(),
-        world: World(hub.world.0.clone(), BTreeMap::new()),
+        world: World(hub.world.0.clone(), BTreeMap::new(), BTreeMap::new()),
         ..hub
     };
     hub = Hub {
         waiting: Waiting::new(),
         fleet: settled.fleet.clone(),
-        world: World(settled.world.0.clone(), BTreeMap::new()),
+        world: World(settled.world.0.clone(), BTreeMap::new(), BTreeMap::new()),
         now: settled.now,
         policy: None,
     };
