@@ -13,9 +13,12 @@ ifeq ($(CLUSTERS)$(if $(DIR),+),kube+)
 $(error DIR keeps clusters in memory only: real ones are made anew each time)
 endif
 
+# A nextest filterset, for example ONLY='package(hub-core) and test(rollout)'.
+ONLY ?=
+
 UP := up --source examples/retail $(if $(DIR),--dir $(DIR))
 
-.PHONY: help build spoke demo test lint bench
+.PHONY: help build spoke demo test test-upgrade test-full build-tests lint bench
 
 help:
 	@echo 'make demo                 a hub and six in-memory clusters on this machine'
@@ -23,7 +26,9 @@ help:
 	@echo 'make demo DIR=fleet       the same, kept in a folder'
 	@echo 'make build                drover, drover-hub and drover-spoke, in target/debug'
 	@echo 'make spoke                the spoke as it is shipped: one static program, target/release/drover-spoke'
-	@echo 'make test                 every test, those with real clusters included'
+	@echo 'make test                 all tests, with a sample of each sweep; ONLY=FILTERSET picks some'
+	@echo 'make test-upgrade         upgrade a running fleet from the baseline release'
+	@echo 'make test-full            all tests with complete sweeps, and the upgrade'
 	@echo 'make lint                 format, clippy, declarations, licences'
 	@echo 'make bench                speed against references taken in the same run (an hour)'
 
@@ -45,21 +50,32 @@ else
 	@echo 'CLUSTERS is memory or kube' >&2; exit 2
 endif
 
-# Most tests wait for other programs, so one more at a time than there are processors.
-test: export RUST_TEST_THREADS ?= $(shell expr $$(nproc) + 1)
+# Always the whole workspace: a subset gives most dependencies other features, which compiles them again.
+build-tests:
+	$(CARGO) build --workspace --all-targets
 
-# The preflight comes first: it names everything that is missing at once, and nothing is skipped in silence.
-# Where nothing is built yet, the program that looks is built alone, which takes a minute and not ten.
-test:
-	@test -x $(TESTKUBE) || $(CARGO) build --quiet -p tests-tools
+# Most tests wait for other programs, so more run at a time than there are processors.
+NEXTEST = $(TESTKUBE) test --workspace --test-threads $$(($$(nproc) * 2))
+
+# A complete run needs every tool. Installing them first keeps a Go build from starving running tests.
+test: build-tests
 	$(TESTKUBE) preflight
-	$(CARGO) build --workspace --all-targets
-	$(TESTKUBE) build
-	$(CARGO) test --workspace --no-fail-fast
+ifeq ($(ONLY),)
+	$(TESTKUBE) build >/dev/null
+	$(NEXTEST)
+	$(CARGO) test --quiet --workspace --doc
+else
+	$(NEXTEST) --filterset '$(ONLY)'
+endif
 
-# With the build that the tests have: of some packages alone, most dependencies get other features, and are compiled again.
-lint:
-	$(CARGO) build --workspace --all-targets
+test-upgrade: build-tests
+	$(TESTKUBE) test --workspace --profile upgrade --no-capture
+
+test-full:
+	DROVER_TEST_FULL=1 NEXTEST_PROFILE=full $(MAKE) test
+	$(MAKE) test-upgrade
+
+lint: build-tests
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	$(DROVER) lint examples/retail
@@ -69,6 +85,6 @@ lint:
 # In the release profile, with the hub as a process of its own, and the spoke as it is shipped.
 bench: spoke
 	$(CARGO) run --release --quiet -p tests-tools --bin testkube -- preflight
-	$(CARGO) run --release --quiet -p tests-tools --bin testkube -- build
+	$(CARGO) run --release --quiet -p tests-tools --bin testkube -- build etcd kwok
 	$(CARGO) build --release -p hub-server -p hub-cli -p tests-bench
 	$(CARGO_TARGET_DIR)/release/tests-bench

@@ -1,7 +1,7 @@
 //! What people and programs are shown of one fleet, as text beside this file. `UPDATE=1` writes what is found.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod common;
+use crate::common;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;

@@ -1,7 +1,7 @@
 //! What people are shown of rollouts, as text in `golden`. `UPDATE=1` writes what is found.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod common;
+use crate::common;
 
 use common::{HEAD, LOOK, NOW, OLD, golden};
 use hub_cli::output::rollout;

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod common;
+use crate::common;
 
 use std::fs;
 use std::net::SocketAddr;
@@ -23,11 +23,6 @@ const TOKEN: &str = "Basic eC1hY2Nlc3MtdG9rZW46czNjcmV0";
 const USER: &str = "Basic bWU6czNjcmV0";
 /// A key pair made for these tests alone.
 const KEY: &str = include_str!("keys/signer");
-
-#[test]
-fn child() {
-    common::child();
-}
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);
 

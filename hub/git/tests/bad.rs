@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod common;
+use crate::common;
 
 use std::ffi::OsStr;
 use std::io::Write as _;
@@ -15,11 +15,6 @@ use common::{Answer, Fault, Mirror, Repo, fetch, fetcher, git, serve, still_read
 use hub_core::snapshot::Mode;
 use hub_git::{FetchError, ReadError, fill, is_descendant, read};
 use proto_model::limits;
-
-#[test]
-fn child() {
-    common::child();
-}
 
 /// A mirror of a good repository, whose server then goes bad.
 struct Turned {

@@ -2,17 +2,12 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod common;
+use crate::common;
 
 use std::fs;
 
 use common::{Mirror, Repo, fetch, git};
 use hub_git::{FetchError, Fetched, ReadError, commit_info, is_descendant, read};
-
-#[test]
-fn child() {
-    common::child();
-}
 
 fn changed(commit: &str) -> Fetched {
     Fetched { commit: commit.to_owned(), unchanged: false }

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod common;
+use crate::common;
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
@@ -13,11 +13,6 @@ use common::{Mirror, Repo, fetch, git};
 use hub_core::snapshot::Mode;
 use hub_git::{ReadError, fill, read, resolve, sizes};
 use proto_model::limits;
-
-#[test]
-fn child() {
-    common::child();
-}
 
 /// Fetches the head of a repository.
 async fn fetched(repo: &Repo) -> (Mirror, String) {

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod common;
+use crate::common;
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -14,11 +14,6 @@ use hub_git::{FetchError, is_descendant, read};
 /// `x-access-token:s3cret` and `me:s3cret`.
 const TOKEN: &str = "Basic eC1hY2Nlc3MtdG9rZW46czNjcmV0";
 const USER: &str = "Basic bWU6czNjcmV0";
-
-#[test]
-fn child() {
-    common::child();
-}
 
 fn git(repo: &Repo, asks: Option<&'static str>) -> Answer {
     Answer::Git { root: repo.path().to_owned(), asks }

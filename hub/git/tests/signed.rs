@@ -3,18 +3,13 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod common;
+use crate::common;
 
 use common::{Mirror, Repo, fetch, git};
 use hub_git::{Distrust, FetchError, Signers};
 
 const SIGNER: &str = include_str!("keys/signer.pub");
 const RSA: &str = include_str!("signed/rsa.asc");
-
-#[test]
-fn child() {
-    common::child();
-}
 
 /// Lets a ref name an object that was signed elsewhere, and gives its id.
 fn put(repo: &Repo, kind: &str, file: &str, reference: &str) -> String {

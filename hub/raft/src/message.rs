@@ -224,6 +224,36 @@ mod tests {
         assert!(matches!(question, Question::Snapshot(found) if found == part));
     }
 
+    /// The fixture was written by c34722b. Replicas of different releases exchange these bytes during an upgrade.
+    #[test]
+    fn messages_keep_their_released_bytes() {
+        let vote = Vote::new_committed(3, 9);
+        let (entries, meta) = (vec![entry(7, vec![1; 3])], snapshot::meta(id(8), StoredMembership::default()));
+        let questions = [
+            Question::Append(AppendEntriesRequest {
+                vote,
+                prev_log_id: Some(id(6)),
+                entries,
+                leader_commit: Some(id(5)),
+            }),
+            Question::Vote(VoteRequest::new(vote, Some(id(6)))),
+            Question::Snapshot(InstallSnapshotRequest { vote, meta, offset: 4, data: vec![5; 3], done: true }),
+        ];
+        let replies = [
+            Reply::Appended,
+            Reply::AppendedUpTo(Some(id(6).into())),
+            Reply::Conflict,
+            Reply::Outvoted(vote.into()),
+            Reply::Voted { vote: vote.into(), last: Some(id(6).into()), is_granted: true },
+            Reply::Received(vote.into()),
+            Reply::BeginAgain,
+            Reply::Stopped("reason".into()),
+        ];
+        let encoded = questions.iter().map(Question::encode).chain(replies.iter().map(format::encode));
+        let text: String = encoded.map(|bytes| format!("{}\n", bytes.escape_ascii())).collect();
+        assert!(text == include_str!("../tests/peer-messages-v1.txt"), "messages are now written as\n{text}");
+    }
+
     #[test]
     fn what_was_cut_or_changed_is_no_question() {
         let vote = Vote::new(3, 9);

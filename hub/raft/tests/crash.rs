@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod common;
+use crate::common;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -53,7 +53,7 @@ async fn killed_while_writing_it_keeps_what_it_answered() {
 /// was answered.
 fn run_and_kill(dir: &Path, life: usize) -> u64 {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "child", "--nocapture"])
+        .args(["--exact", "crash::child", "--nocapture"])
         .env(DIR, dir)
         .stdout(Stdio::piped())
         .spawn()

@@ -1,7 +1,7 @@
 //! A hub as spokes and operators meet it, over real TLS.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod common;
+use crate::common;
 
 use std::time::{Duration, SystemTime};
 

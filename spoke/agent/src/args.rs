@@ -130,6 +130,10 @@ pub(crate) struct RunArgs {
     /// End when the process that started this one, of this id, ends
     #[arg(long, hide = true, value_name = "PID")]
     pub(crate) die_with_parent: Option<u32>,
+    /// Duration of the Lease, for tests. Below the default, a slow API request can outlast the Lease
+    #[arg(long, hide = true, env = "DROVER_TEST_LEASE_SECS", default_value_t = proto_model::limits::LEASE_SECS)]
+    #[arg(value_parser = clap::value_parser!(u32).range(5..))]
+    pub(crate) lease_secs: u32,
 }
 
 /// What is answered when the hub asks.

@@ -103,7 +103,8 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
             _ = interrupt.recv() => {}
         }
     };
-    let config = Config { ask: args.ask.into(), ..Config::new(args.dir, args.cluster, token) };
+    let config =
+        Config { ask: args.ask.into(), lease_secs: args.lease_secs, ..Config::new(args.dir, args.cluster, token) };
     Ok(spoke_agent::run(config, cluster, stop).await?)
 }
 

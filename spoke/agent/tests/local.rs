@@ -10,7 +10,7 @@
     reason = "a test fails by panicking, and shares the hub with others"
 )]
 
-mod hub;
+use crate::hub;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

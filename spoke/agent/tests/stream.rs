@@ -8,7 +8,7 @@
     reason = "a test fails by panicking"
 )]
 
-mod hub;
+use crate::hub;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

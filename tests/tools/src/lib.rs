@@ -24,3 +24,8 @@ pub mod tools;
 
 pub use cluster::{Client, Cluster, Options};
 pub use tools::Program;
+
+/// The size of a sweep: a fixed sample in `make test`, everything in `make test-full`, which sets `DROVER_TEST_FULL`.
+pub fn quick_or_full<T>(quick: T, full: T) -> T {
+    if std::env::var_os("DROVER_TEST_FULL").is_some() { full } else { quick }
+}

@@ -10,25 +10,25 @@ use tests_cluster::site::{Site, config_map};
 use tests_tools::audit::Entry;
 use tests_tools::{Options, fleet};
 
-const NAMESPACES: usize = 200;
-const MANY: usize = 5_000;
 /// For how long nothing is asked of an API server that a spoke is done with.
 const IDLE: Duration = Duration::from_secs(5);
 
 /// One commit brings all of it.
 #[test]
 fn a_large_commit_settles_and_then_the_spoke_is_idle() -> Result<()> {
+    // Even the sample needs more than one page of a list.
+    let (namespaces, many) = tests_tools::quick_or_full((20, 600), (200, 5_000));
     let site = Site::joined(Options::bare("large"))?;
     let sizes = definitions(&site)?;
     texts(&site)?;
     site.bundle("spread", "")?;
-    let manifests = (0..NAMESPACES).map(|at| {
+    let manifests = (0..namespaces).map(|at| {
         let namespace = format!("apiVersion: v1\nkind: Namespace\nmetadata: {{name: spread-{at}}}\n---\n");
         namespace + &config_map(&format!("config, namespace: spread-{at}"), "1")
     });
     site.write("spread/all.yaml", &manifests.collect::<String>())?;
     site.bundle("many", "  namespace: many\n")?;
-    let manifests: String = (0..MANY).map(|at| config_map(&format!("c{at}"), &at.to_string())).collect();
+    let manifests: String = (0..many).map(|at| config_map(&format!("c{at}"), &at.to_string())).collect();
     site.write("many/all.yaml", &manifests)?;
     site.bundle("defective", "  namespace: defective\n")?;
     site.write("defective/all.yaml", DEFECTIVE)?;
@@ -36,8 +36,8 @@ fn a_large_commit_settles_and_then_the_spoke_is_idle() -> Result<()> {
 
     definitions_are_whole(&site, sizes)?;
     texts_are_as_written(&site)?;
-    ensure!(owned(&site, &["-A", "--field-selector=metadata.name=config"])? == NAMESPACES);
-    ensure!(owned(&site, &["-n", "many"])? == MANY);
+    ensure!(owned(&site, &["-A", "--field-selector=metadata.name=config"])? == namespaces);
+    ensure!(owned(&site, &["-n", "many"])? == many);
     what_is_defective_stays_away(&site)?;
     the_spoke_is_idle(&site)
 }

@@ -40,9 +40,18 @@ fn copied(site: &Site, name: &str) -> Result<PathBuf> {
     Ok(to)
 }
 
+fn lease_secs() -> u32 {
+    tests_tools::quick_or_full(12, limits::LEASE_SECS)
+}
+
+fn lease_setting() -> [(String, String); 1] {
+    [("DROVER_TEST_LEASE_SECS".into(), lease_secs().to_string())]
+}
+
 fn start(site: &Site, dir: &Path, kubeconfig: &Path) -> Result<Process> {
     let mut command = Command::new(fleet::program("drover-spoke")?);
     command.args(["--cluster", site.name(), "--dir"]).arg(dir).arg("--kubeconfig").arg(kubeconfig);
+    command.envs(lease_setting());
     Process::start("another spoke", command, &dir.with_extension("log"))
 }
 
@@ -86,11 +95,12 @@ fn of_two_spokes_one_acts_and_the_other_takes_over() -> Result<()> {
 
     // One that is killed leaves it to run out, and nobody acts before.
     site.fleet.kill_spoke("two");
+    site.fleet.env(lease_setting());
     site.start_spoke()?;
     site.wait_spoke_says("NOTHING IS DONE HERE")?;
     drop(second);
     let killed = Instant::now();
-    let life = Duration::from_secs(u64::from(limits::LEASE_SECS));
+    let life = Duration::from_secs(u64::from(lease_secs()));
     wait_says(&site.fleet.spoke_dir("two"), "1 bundle: 1 Applied and Healthy", life * 2)?;
     ensure!(killed.elapsed() > life / 2, "it took the Lease before it had run out");
     is_put_right(&site, "c1")

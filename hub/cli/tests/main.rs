@@ -1,0 +1,6 @@
+//! The integration tests of this crate, in one binary so that they are linked once.
+
+mod commands;
+mod common;
+mod golden;
+mod rollouts;

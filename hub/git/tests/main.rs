@@ -1,0 +1,15 @@
+//! The integration tests of this crate, in one binary so that they are linked once.
+
+mod access;
+mod bad;
+mod common;
+mod local;
+mod read;
+mod remote;
+mod signed;
+
+/// Fetches run in a child process, which is this binary running this test.
+#[test]
+fn child() {
+    common::child();
+}
