@@ -54,8 +54,8 @@ endif
 build-tests:
 	$(CARGO) build --workspace --all-targets
 
-# Most tests wait for other programs, so more run at a time than there are processors.
-NEXTEST = $(TESTKUBE) test --workspace --test-threads $$(($$(nproc) * 2))
+# Slots, of which most tests take four: see .config/nextest.toml.
+NEXTEST = $(TESTKUBE) test --workspace --test-threads $$(($$(nproc) * 8))
 
 # A complete run needs every tool. Installing them first keeps a Go build from starving running tests.
 test: build-tests

@@ -158,6 +158,16 @@ impl Site {
     /// # Errors
     /// kubectl fails.
     pub fn get(&self, kind: &str, name: &str, namespace: &str) -> Result<Option<Json>> {
+        let api = match kind {
+            "configmap" | "secret" | "service" => Some("api/v1"),
+            "deployment" | "daemonset" | "statefulset" => Some("apis/apps/v1"),
+            "job" => Some("apis/batch/v1"),
+            _ => None,
+        };
+        if let Some(api) = api {
+            let body = self.cluster.get_raw(&format!("/{api}/namespaces/{namespace}/{kind}s/{name}"))?;
+            return Ok(body.as_deref().map(serde_json::from_str).transpose()?);
+        }
         let args = ["get", kind, name, "-n", namespace, "-o", "json", "--show-managed-fields", "--ignore-not-found"];
         let text = self.kubectl(&args)?;
         if text.trim().is_empty() { Ok(None) } else { Ok(Some(serde_json::from_str(&text)?)) }

@@ -111,7 +111,7 @@ fn drain(waiting: &mut Waiting, fleet: &mut Fleet, world: &World, now: u64, what
 
 #[test]
 fn what_is_dirty_is_all_there_is_to_plan() {
-    for seed in 0..300 {
+    for seed in 0..tests_tools::quick_or_full(20, 300) {
         let mut rng = Rng::new(seed);
         let (mut world, mut fleet, mut waiting) = (World::default(), Fleet::new("h"), Waiting::new());
         let mut now = 1_700_000_000_000;

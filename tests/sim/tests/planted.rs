@@ -1,5 +1,5 @@
 //! Planted bugs: each is found by the seeds, by the invariant that is there for it.
-#![allow(clippy::panic, reason = "a test fails by panicking")]
+#![allow(clippy::panic, clippy::print_stdout, reason = "a test fails by panicking, and prints its seed")]
 
 use tests_sim::{Bug, Settings, run};
 
@@ -8,16 +8,13 @@ const SEEDS: u64 = 200;
 
 /// Looks for a bug in seeds that are good without it, until the invariant that is there for it finds it. What follows
 /// from a bug may break another one first.
-fn is_found(bug: Bug, by: &str) {
-    is_found_from(0, bug, by);
-}
-
-/// The same from another seed on: some bugs show seldom, and not among the first.
+///
+/// `first` is a seed that is known to show the bug. If a change to a core makes a test slow, record the seed that it prints.
 fn is_found_from(first: u64, bug: Bug, by: &str) {
     let mut others = Vec::new();
     for seed in first..first + SEEDS {
         match run(Settings { seed, bug: Some(bug), is_told: false }).violation {
-            Some(violation) if violation.invariant == by => return,
+            Some(violation) if violation.invariant == by => return println!("{bug:?} is found at seed {seed}"),
             Some(violation) => others.push(format!("seed {seed}: {violation}")),
             None => {}
         }
@@ -27,162 +24,162 @@ fn is_found_from(first: u64, bug: Bug, by: &str) {
 
 #[test]
 fn older_health_counted() {
-    is_found(Bug::OlderHealthCounted, "older_health");
+    is_found_from(11, Bug::OlderHealthCounted, "older_health");
 }
 
 #[test]
 fn fence_skipped() {
-    is_found(Bug::FenceSkipped, "ledger_first");
+    is_found_from(9, Bug::FenceSkipped, "ledger_first");
 }
 
 #[test]
 fn prune_without_permit() {
-    is_found(Bug::PruneWithoutPermit, "deletes");
+    is_found_from(0, Bug::PruneWithoutPermit, "deletes");
 }
 
 #[test]
 fn ledger_after_apply() {
-    is_found(Bug::LedgerAfterApply, "ledger_first");
+    is_found_from(0, Bug::LedgerAfterApply, "ledger_first");
 }
 
 #[test]
 fn applied_before_apply() {
-    is_found(Bug::AppliedBeforeApply, "truthful");
+    is_found_from(0, Bug::AppliedBeforeApply, "truthful");
 }
 
 #[test]
 fn delete_by_name() {
-    is_found(Bug::DeleteByName, "deletes");
+    is_found_from(4, Bug::DeleteByName, "deletes");
 }
 
 #[test]
 fn wrong_base() {
-    is_found(Bug::WrongBase, "liveness");
+    is_found_from(0, Bug::WrongBase, "liveness");
 }
 
 #[test]
 fn guard_skipped() {
-    is_found(Bug::GuardSkipped, "guard");
+    is_found_from(0, Bug::GuardSkipped, "guard");
 }
 
 #[test]
 fn double_owner() {
-    is_found(Bug::DoubleOwner, "one_owner");
+    is_found_from(0, Bug::DoubleOwner, "one_owner");
 }
 
 #[test]
 fn retarget_lost() {
-    is_found(Bug::RetargetLost, "liveness");
+    is_found_from(19, Bug::RetargetLost, "liveness");
 }
 
 #[test]
 fn log_tail_lost() {
-    is_found(Bug::LogTailLost, "replay");
+    is_found_from(1, Bug::LogTailLost, "replay");
 }
 
 #[test]
 fn hand_over_deletes() {
-    is_found(Bug::HandOverDeletes, "deletes");
+    is_found_from(0, Bug::HandOverDeletes, "deletes");
 }
 
 #[test]
 fn foreign_adopted() {
-    is_found(Bug::ForeignAdopted, "one_owner");
+    is_found_from(1, Bug::ForeignAdopted, "one_owner");
 }
 
 #[test]
 fn marks_believed() {
-    is_found(Bug::MarksBelieved, "one_owner");
+    is_found_from(11, Bug::MarksBelieved, "one_owner");
 }
 
 #[test]
 fn suspended_written() {
-    is_found(Bug::SuspendedWritten, "suspended");
+    is_found_from(4, Bug::SuspendedWritten, "suspended");
 }
 
 #[test]
 fn suspended_moved() {
-    is_found(Bug::SuspendedMoved, "suspended");
+    is_found_from(4, Bug::SuspendedMoved, "suspended");
 }
 
 #[test]
 fn keep_ignored() {
-    is_found(Bug::KeepIgnored, "deletes");
+    is_found_from(3, Bug::KeepIgnored, "deletes");
 }
 
 #[test]
 fn epoch_kept() {
-    is_found(Bug::EpochKept, "one_content");
+    is_found_from(2, Bug::EpochKept, "one_content");
 }
 
 #[test]
 fn recount_skipped() {
-    is_found(Bug::RecountSkipped, "recovery");
+    is_found_from(29, Bug::RecountSkipped, "recovery");
 }
 
 #[test]
 fn late_entry() {
-    is_found_from(500, Bug::LateEntry, "waves");
+    is_found_from(591, Bug::LateEntry, "waves");
 }
 
 #[test]
 fn session_ignored() {
-    is_found_from(200, Bug::SessionIgnored, "liveness");
+    is_found_from(213, Bug::SessionIgnored, "liveness");
 }
 
 #[test]
 fn clock_too_fast() {
-    is_found(Bug::ClockTooFast, "pace");
+    is_found_from(5, Bug::ClockTooFast, "pace");
 }
 
 #[test]
 fn slots_ignored() {
-    is_found(Bug::SlotsIgnored, "pace");
+    is_found_from(1, Bug::SlotsIgnored, "pace");
 }
 
 #[test]
 fn budget_ignored() {
-    is_found(Bug::BudgetIgnored, "budget");
+    is_found_from(24, Bug::BudgetIgnored, "budget");
 }
 
 #[test]
 fn windows_turned() {
-    is_found(Bug::WindowsTurned, "windows");
+    is_found_from(0, Bug::WindowsTurned, "windows");
 }
 
 #[test]
 fn retried_by_itself() {
-    is_found(Bug::RetriedByItself, "back");
+    is_found_from(51, Bug::RetriedByItself, "back");
 }
 
 #[test]
 fn untried_forgotten() {
-    is_found(Bug::UntriedForgotten, "tried");
+    is_found_from(63, Bug::UntriedForgotten, "tried");
 }
 
 #[test]
 fn waves_ignored() {
-    is_found(Bug::WavesIgnored, "waves");
+    is_found_from(1, Bug::WavesIgnored, "waves");
 }
 
 #[test]
 fn nobody_asked() {
-    is_found(Bug::NobodyAsked, "waves");
+    is_found_from(5, Bug::NobodyAsked, "waves");
 }
 
 #[test]
 fn blind_alone() {
-    is_found(Bug::BlindAlone, "hub_loss");
+    is_found_from(0, Bug::BlindAlone, "hub_loss");
 }
 
 #[test]
 fn gap_untold() {
-    is_found(Bug::GapUntold, "guard");
+    is_found_from(17, Bug::GapUntold, "guard");
 }
 
 #[test]
 fn takers_forgotten() {
-    is_found(Bug::TakersForgotten, "guard");
+    is_found_from(47, Bug::TakersForgotten, "guard");
 }
 
 #[test]

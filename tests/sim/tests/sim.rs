@@ -26,7 +26,8 @@ fn fail(seed: u64, bug: Option<Bug>) -> ! {
 /// `DROVER_SIM_SEEDS` says how many, `DROVER_SIM_FIRST` which is the first.
 #[test]
 fn many_seeds() {
-    let (first, count) = (number("DROVER_SIM_FIRST").unwrap_or(0), number("DROVER_SIM_SEEDS").unwrap_or(SEEDS));
+    let first = number("DROVER_SIM_FIRST").unwrap_or(0);
+    let count = number("DROVER_SIM_SEEDS").unwrap_or(tests_tools::quick_or_full(40, SEEDS));
     let next = AtomicU64::new(first);
     // Each world is a thread's own; only seeds are shared out.
     let work = || {

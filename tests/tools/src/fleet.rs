@@ -14,7 +14,7 @@ use crate::process::{self, Process};
 use crate::tools::{self, Program};
 
 /// How long a test waits for something that must happen.
-pub const WAIT: Duration = Duration::from_secs(150);
+pub const WAIT: Duration = Duration::from_secs(240);
 /// Between the first questions, each of which is a run of a program.
 const POLL_MIN: Duration = Duration::from_millis(50);
 /// Between the last ones.

@@ -90,10 +90,10 @@ fn command(dir: &Path) -> Result<Command> {
     Ok(command)
 }
 
-/// One process without a master, so that ending it ends all of it.
+/// One process without a master, so that ending it ends all of it. `user` then has no effect, but its default may not exist.
 fn config(port: u16, origin: &str) -> String {
     format!(
-        "daemon off;\nmaster_process off;\npid nginx.pid;\nerror_log stderr info;\nevents {{}}\n\
+        "user root root;\ndaemon off;\nmaster_process off;\npid nginx.pid;\nerror_log stderr info;\nevents {{}}\n\
          http {{\n  access_log off;\n  client_max_body_size 64m;\n  client_body_temp_path body;\n  \
          proxy_temp_path proxy;\n  fastcgi_temp_path fastcgi;\n  uwsgi_temp_path uwsgi;\n  scgi_temp_path scgi;\n  \
          server {{\n    listen 127.0.0.1:{port} ssl;\n    ssl_certificate server.pem;\n    \

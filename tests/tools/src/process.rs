@@ -131,7 +131,9 @@ impl Process {
     pub(crate) fn wait_listening(&mut self, port: u16, timeout: Duration) -> Result<Listening> {
         let deadline = Instant::now() + timeout;
         loop {
-            if sys::listens(self.pid(), port).context("cannot read /proc to find out who listens")? {
+            // Reading the socket table is slow, so it is read only once something accepts connections.
+            let accepts = std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
+            if accepts && sys::listens(self.pid(), port).context("cannot read /proc to find out who listens")? {
                 return Ok(Listening::Yes);
             }
             if self.ended()?.is_some() {

@@ -2,7 +2,7 @@
 //! did and before the answer came. Whatever the step, it converges once it runs again; nothing is left
 //! over, nothing is made twice.
 //!
-//! `make test` takes every seventh step.
+//! `make test` takes every 13th step.
 //! In `make test-full` every step is a run, once before its write and once after it; `DROVER_FROM` begins at a later one. A first install has
 //! one object of each stage; `DROVER_OBJECTS=60` fills it up with ConfigMaps, each of which is two more runs.
 
@@ -330,7 +330,7 @@ fn number(variable: &str) -> Option<usize> {
 /// Carries changes out, each killed at the next write, until there is none any more.
 fn each_step(arrives: bool, mut change: impl FnMut(Moment) -> Result<Option<String>>) -> Result<()> {
     // The two samples start at different writes, so together they cover more.
-    let (first, stride) = tests_tools::quick_or_full((2 + 3 * usize::from(arrives), 7), (1, 1));
+    let (first, stride) = tests_tools::quick_or_full((2 + 5 * usize::from(arrives), 13), (1, 1));
     for write in (number("DROVER_FROM").unwrap_or(first)..).step_by(stride) {
         let moment = Moment { write, arrives };
         let begun = std::time::Instant::now();

@@ -4,6 +4,7 @@ use std::ffi::OsStr;
 use std::io::{Seek, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::{fs, thread};
 
 use anyhow::{Context, Result, bail};
 
@@ -64,6 +65,27 @@ impl Client {
             bail!("kubectl {shown} on the cluster in {}: {}\n{errors}", self.dir.display(), output.status);
         }
         String::from_utf8(output.stdout).with_context(|| format!("kubectl {shown} printed something other than text"))
+    }
+
+    /// The body of a GET request; `None` for 404. Use it for polling: starting kubectl costs far more than the request.
+    ///
+    /// # Errors
+    /// The server cannot be reached, or answers with another error.
+    pub fn get_raw(&self, path: &str) -> Result<Option<String>> {
+        let config = fs::read_to_string(self.kubeconfig())?;
+        let field =
+            |key| config.lines().find_map(|line| line.trim().strip_prefix(key)).context("incomplete kubeconfig");
+        let roots = reqwest::Certificate::from_pem_bundle(&fs::read(self.dir.join("apiserver.crt"))?)?;
+        let request = || {
+            let client = reqwest::blocking::Client::builder().no_proxy().tls_certs_only(roots).build()?;
+            let response = client.get(format!("{}{path}", field("server: ")?)).bearer_auth(field("token: ")?).send()?;
+            if response.status() == reqwest::StatusCode::NOT_FOUND {
+                return Ok(None);
+            }
+            Ok(Some(response.error_for_status()?.text()?))
+        };
+        // The blocking client must not run on a thread of an async test.
+        thread::scope(|scope| scope.spawn(request).join()).ok().context("the request panicked")?
     }
 
     fn command(&self) -> Result<Command> {

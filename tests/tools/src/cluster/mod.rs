@@ -23,7 +23,7 @@ use files::Files;
 
 /// A cluster is up in two seconds; machines that compile beside it take their time.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
-/// Between two questions whether the server is ready: each is a run of kubectl.
+/// Between two questions whether the server is ready.
 const READY_POLL: Duration = Duration::from_millis(150);
 /// The port that the system offers is free only until someone else takes it.
 const PORT_ATTEMPTS: usize = 8;
@@ -224,9 +224,7 @@ impl Cluster {
         loop {
             self.apiserver.must_run()?;
             self.etcd.must_run()?;
-            let ready = self.kubectl(["get", "--raw=/readyz"])?.status.success()
-                && self.kubectl(["get", "namespace", "default"])?.status.success();
-            if ready {
+            if ["/readyz", "/api/v1/namespaces/default"].iter().all(|path| matches!(self.get_raw(path), Ok(Some(_)))) {
                 return Ok(());
             }
             if Instant::now() > deadline {

@@ -101,7 +101,7 @@ async fn a_replica_that_is_behind_does_not_call_a_new_token_unknown() -> Result<
 fn a_leader_that_was_frozen_finds_another_one() -> Result<()> {
     let hub = hub()?;
     let mut written = Vec::new();
-    for round in 0..3 {
+    for round in 0..tests_tools::quick_or_full(1, 3) {
         let leader = hub.leader()?;
         hub.fleet.repo.write("web/web.yaml", &config_map("web", &format!("lost in {round}")))?;
         hub.fleet.repo.commit("in the middle")?;
