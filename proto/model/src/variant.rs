@@ -84,11 +84,14 @@ pub struct Settings {
     /// knows fewer refuses the variant, lest it deletes what asks to be kept.
     #[serde(default, skip_serializing_if = "is_default")]
     pub apply_rules: u32,
+    /// A Helm release in the bundle's namespace whose objects are adopted although the release still exists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub helm_release: Option<String>,
 }
 
 /// The newest apply rules that this build supports. Raise it for every setting or annotation that older spokes would reject or
 /// ignore, and require the new version only of variants that use the feature. `docs/upgrading.md` lists the versions.
-pub const APPLY_RULES: u32 = 1;
+pub const APPLY_RULES: u32 = 2;
 /// The apply rules that every released spoke supports: the annotations of [`crate::Wishes`].
 pub const BASELINE_APPLY_RULES: u32 = 1;
 
@@ -213,4 +216,6 @@ pub enum Drift {
     Correct,
     /// Say so, and leave it.
     Report,
+    /// Like `Correct`, and also remove fields that people added with kubectl.
+    Strict,
 }

@@ -100,6 +100,9 @@ pub struct BundleSpec {
     /// other values.
     #[serde(default = "yes")]
     pub restart_on_change: bool,
+    /// A Helm release in the bundle's namespace whose objects are adopted although the release still exists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub take_over_helm_release: Option<String>,
 }
 
 /// How to render a bundle.
@@ -338,6 +341,8 @@ enum DriftWords {
     Correct,
     /// Say so, and leave it.
     Report,
+    /// Like `correct`, and also remove fields that people added with kubectl.
+    Strict,
 }
 
 #[derive(Default, Serialize, JsonSchema)]

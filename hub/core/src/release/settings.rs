@@ -1,7 +1,7 @@
 //! What of a bundle's declaration shapes what a spoke does.
 
 use proto_model::Settings;
-use proto_model::variant::{Adopt, Binds, Dependency, Ignore, OnRemoval};
+use proto_model::variant::{Adopt, Binds, Dependency, Drift, Ignore, OnRemoval};
 
 use crate::catalog::spec::{self, BundleSpec};
 use crate::catalog::{Declared, full_name, service_account};
@@ -13,6 +13,7 @@ pub(super) fn settings(item: &Declared<BundleSpec>) -> Settings {
     let binds = spec.variables.iter();
     let depends_on =
         spec.depends_on.iter().map(|on| Dependency { bundle: full_name(&item.source, &on.bundle), until: on.until });
+    let needs_rules_2 = spec.drift == Drift::Strict || spec.take_over_helm_release.is_some();
     Settings {
         namespace: spec.namespace.clone(),
         binds: binds.map(|(name, one)| (name.clone(), Binds { identity: one.identity })).collect(),
@@ -35,6 +36,8 @@ pub(super) fn settings(item: &Declared<BundleSpec>) -> Settings {
             .and_then(|text| service_account(text, spec.namespace.as_deref()).ok()),
         replaces: spec.replaces.iter().map(|old| full_name(&item.source, old)).collect(),
         keeps_pods: !spec.restart_on_change,
+        helm_release: spec.take_over_helm_release.clone(),
+        apply_rules: if needs_rules_2 { 2 } else { 0 },
         ..Settings::default()
     }
 }

@@ -19,6 +19,15 @@ pub(super) fn check(item: &Declared<BundleSpec>, findings: &mut Findings<'_, Bun
     {
         findings.defect("spec.serviceAccount", message);
     }
+    if let Some(release) = &item.spec.take_over_helm_release {
+        let field = "spec.takeOverHelmRelease";
+        if release.len() > 53 || release.split('.').any(|part| name::check_label("release", part, 53).is_err()) {
+            findings.defect(field, format!("{release:?} is not a Helm release name; use the name from `helm list`"));
+        }
+        if item.spec.namespace.is_none() {
+            findings.defect(field, "takeOverHelmRelease needs `namespace`; set it to the namespace of the release");
+        }
+    }
     replaces(item, findings);
 }
 
