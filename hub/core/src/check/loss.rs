@@ -79,10 +79,24 @@ pub struct Loss {
     pub confirms: u64,
     /// Whether nothing remains where there was something.
     pub empties: bool,
+    /// Whether a bundle that stays would lose its last workload, as after a typo in a file name.
+    pub is_last_workload: bool,
     /// Whether the bundle goes and what it has stays.
     pub orphans: bool,
     /// Objects that were there before.
     pub before: u64,
+}
+
+/// Kinds that keep pods running. Jobs and bare Pods come and go.
+fn is_workload(identity: &Identity) -> bool {
+    matches!(
+        (identity.kind.group.as_str(), identity.kind.kind.as_str()),
+        ("apps", "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet")
+            | ("batch", "CronJob")
+            | ("", "ReplicationController")
+            | ("argoproj.io", "Rollout")
+            | ("apps.openshift.io", "DeploymentConfig")
+    )
 }
 
 impl Loss {
@@ -119,6 +133,8 @@ impl Loss {
         }
         let stays = !loss.kept.is_empty() || !handed.is_empty();
         loss.empties = named.is_empty() && !stays && !before.objects.is_empty();
+        loss.is_last_workload =
+            !named.is_empty() && loss.objects.iter().any(is_workload) && !named.keys().any(is_workload);
         Self { handed, waits, ..loss }
     }
 
@@ -138,7 +154,9 @@ impl Loss {
     /// Whether what goes needs somebody's word, however little it is: a protected kind, or an object that asks for it.
     #[must_use]
     pub fn is_protected(&self, guard: &Guard) -> bool {
-        self.confirms > 0 || self.objects.iter().any(|id| guard.protects(&id.kind))
+        // Not in the default `Guard`, because that value is part of the replicated state.
+        let is_protected = |id: &Identity| id.kind.is("apps", "StatefulSet") || guard.protects(&id.kind);
+        self.confirms > 0 || self.is_last_workload || self.objects.iter().any(is_protected)
     }
 
     /// Whether all that was there goes on as it was.

@@ -381,7 +381,13 @@ fn of_guard(fleet: &Fleet, memory: &impl Memory, place: &Place<'_>, since: u64) 
     let (bundle, number) = (place.bundle, place.known.number);
     let loss = check::loss(fleet, (place.full, bundle), number, memory).unwrap_or_default();
     let total = loss.objects.len() as u64;
-    let all = if loss.empties { ", all that it has there" } else { "" };
+    let all = if loss.empties {
+        ", all that it has there"
+    } else if loss.is_last_workload {
+        ", including its last workload"
+    } else {
+        ""
+    };
     let (objects, them) = if total == 1 { ("object", "it") } else { ("objects", "them") };
     let asks = match loss.confirms {
         0 => String::new(),

@@ -56,3 +56,20 @@ fn who_was_unhealthy_before_takes_no_slot() {
     assert_eq!(paced.hub.bundle("web").health(1), Health::Degraded, "b");
     assert_eq!(paced.have(two), ["a"], "there is one slot, and a has it");
 }
+
+#[test]
+fn a_stateful_set_and_a_bundle_s_last_workload_need_approval() {
+    let is_held = |before: &[(&str, &str)], after: &[(&str, &str)]| {
+        let mut hub = Hub::new(&["a"]);
+        for (commit, workloads) in [("c1", before), ("c2", after)] {
+            let identity = |api, kind, name: &str| Identity { kind: GroupKind::of(api, kind), namespace: "shop".into(), name: name.into() };
+            let workloads = workloads.iter().map(|(kind, name)| identity("apps/v1", *kind, name));
+            let pair = hub.world.of(workloads.chain([identity("v1", "Service", "web")]).collect());
+            hub.publish(commit, &[("web", pair)]);
+        }
+        !hub.fleet.bundles["main/web"].held.is_empty()
+    };
+    let (web, api, db) = (("Deployment", "web"), ("Deployment", "api"), ("StatefulSet", "db"));
+    assert!(is_held(&[web], &[]) && is_held(&[web, db], &[web]));
+    assert!(!is_held(&[web, api], &[web]) && !is_held(&[web], &[api]));
+}
