@@ -1,12 +1,13 @@
-//! Helm's and Argo CD's hooks, as stages of a bundle: what comes before everything else, what
-//! comes after, and what has no place here.
+//! Validates the hooks of Helm, Argo CD and Drover, and annotates them for the spoke.
 //!
-//! A hook becomes an object with `drover.dev/order`: each stage begins when the one before is
-//! Healthy, and a Job is Healthy when it is complete. A Job's pod template also carries a digest
-//! over the whole rendering, so that it is another Job, and runs again, for another content.
+//! A hook gets the `drover.dev/order` of an install, and a Job's pod template gets a digest of the whole rendering, which starts a
+//! new run when it changes. The spoke chooses the phase of each run (`spoke_core::hook_run`). Changing these annotations for
+//! unchanged input would rerun hooks on an upgrade of Drover.
 
 use hub_core::catalog::Defect;
 use hub_core::yaml::{Data, Key, Node};
+pub(crate) use proto_model::hook::HOOK;
+use proto_model::hook::{ARGO_HOOK, CONTENT, HELM_HOOK, HELM_WEIGHT, Hook};
 use proto_model::object::identity;
 use proto_model::wishes::{HOOK_DELETE, HOOK_DISTANCE};
 use proto_model::{Digest, Wishes};
@@ -18,15 +19,9 @@ use crate::document::Placed;
 pub(crate) const ORDER: &str = "drover.dev/order";
 /// What Argo CD calls the same.
 pub(crate) const SYNC_WAVE: &str = "argocd.argoproj.io/sync-wave";
-/// Annotation of what runs once per content, `pre` or `post`.
-pub(crate) const HOOK: &str = "drover.dev/hook";
-/// On the pod template of a hook's Job: the content that it runs for.
-const CONTENT: &str = "drover.dev/content";
 
-const HELM_HOOK: &str = "helm.sh/hook";
-const HELM_WEIGHT: &str = "helm.sh/hook-weight";
 const HELM_DELETE: &str = "helm.sh/hook-delete-policy";
-const ARGO_HOOK: &str = "argocd.argoproj.io/hook";
+const HELM_POLICIES: [&str; 3] = ["before-hook-creation", "hook-succeeded", "hook-failed"];
 const ARGO_DELETE: &str = "argocd.argoproj.io/hook-delete-policy";
 
 /// Digits of a digest in a name that was made up.
@@ -53,6 +48,8 @@ enum Fate {
     Plain,
     /// At this stage, and when it goes again: [`HOOK_DELETE`], empty for never.
     Hook(Phase, i32, String),
+    /// Runs only when the bundle is removed.
+    OnDelete,
     /// Not applied; the reason.
     LeftOut(String),
     /// It cannot be understood; the annotation, and what is wrong.
@@ -61,13 +58,14 @@ enum Fate {
 
 /// Maps every hook of a rendering.
 pub(crate) fn map(placed: Vec<Placed>, defects: &mut Vec<Defect>) -> Mapped {
-    let (mut kept, mut notes) = (Vec::new(), Vec::new());
+    let (mut kept, mut on_delete, mut notes) = (Vec::new(), Vec::new(), Vec::new());
     for one in placed {
         let fate = fate(&one.node);
         match fate {
+            Fate::OnDelete => on_delete.push(one),
             Fate::Plain => kept.push((one, None)),
             Fate::Hook(phase, order, goes) => {
-                note_upgrade_only(&one, &mut notes);
+                note_unknown_policy(&one, &mut notes);
                 kept.push((one, Some((phase, order, goes))));
             }
             Fate::LeftOut(why) => {
@@ -94,7 +92,24 @@ pub(crate) fn map(placed: Vec<Placed>, defects: &mut Vec<Defect>) -> Mapped {
         }
         one
     });
-    Mapped { placed: placed.collect(), notes }
+    let mut placed: Vec<Placed> = placed.collect();
+    for hook in on_delete {
+        let is_shared = identity(&hook.node.to_json()).is_ok_and(|identity| identity.kind.is_shared());
+        if is_shared || placed.iter().any(|other| other.words() == hook.words()) {
+            let why =
+                if is_shared { "namespaces and CRDs cannot be hooks" } else { "another object has the same name" };
+            let message = format!("delete hook {} is left out: {why}", hook.words());
+            notes.push(hook.defect(["metadata", "name"], message).as_note());
+        } else {
+            placed.push(hook);
+        }
+    }
+    Mapped { placed, notes }
+}
+
+/// Whether an object is never applied, like a chart's test.
+pub(crate) fn is_left_out(node: &Node) -> bool {
+    matches!(fate(node), Fate::LeftOut(_))
 }
 
 /// What of an object counts as content that hooks run for: of one that is made once and never changed, which it is.
@@ -119,18 +134,12 @@ pub(crate) fn name(node: &mut Node) {
     }
 }
 
-/// There is no release whose first install could be told from an upgrade.
-fn note_upgrade_only(one: &Placed, notes: &mut Vec<Defect>) {
-    let has_other = [HOOK, ARGO_HOOK].iter().any(|annotation| text(&one.node, annotation).is_some());
-    let Some(hook) = text(&one.node, HELM_HOOK).filter(|_| !has_other) else { return };
-    let installs = ["pre-install", "post-install", "crd-install"];
-    if !hook.split(',').any(|word| installs.contains(&word.trim())) {
-        let message = format!(
-            "{}: {HELM_HOOK}: {hook} runs where the bundle is new in a cluster, too, where Helm would not run it; see \
-             that it does no harm there",
-            one.words()
-        );
-        notes.push(one.defect(["metadata", "annotations", HELM_HOOK], message).as_note());
+/// Helm ignores an unknown policy, and users cannot edit a chart that they take by version.
+fn note_unknown_policy(one: &Placed, notes: &mut Vec<Defect>) {
+    let policies = text(&one.node, HELM_DELETE).unwrap_or_default().split(',').map(str::trim);
+    for policy in policies.filter(|policy| !policy.is_empty() && !HELM_POLICIES.contains(policy)) {
+        let message = format!("{}: unknown {HELM_DELETE} {policy:?} is ignored, as in Helm", one.words());
+        notes.push(one.defect(["metadata", "annotations", HELM_DELETE], message).as_note());
     }
 }
 
@@ -158,15 +167,15 @@ fn goes(node: &Node) -> Result<String, Fate> {
     if let Some(own) = text(node, HOOK_DELETE) {
         return Ok(own.to_owned());
     }
-    let words = [
-        (HELM_DELETE, ["before-hook-creation", "hook-succeeded", "hook-failed"]),
-        (ARGO_DELETE, ["BeforeHookCreation", "HookSucceeded", "HookFailed"]),
-    ];
+    let words = [(HELM_DELETE, HELM_POLICIES), (ARGO_DELETE, ["BeforeHookCreation", "HookSucceeded", "HookFailed"])];
     let mut goes = [false; 3];
     for (annotation, known) in words {
         let value = text(node, annotation).unwrap_or_default();
         for word in value.split(',').map(str::trim).filter(|word| !word.is_empty()) {
             let Some(at) = known.iter().position(|one| *one == word) else {
+                if annotation == HELM_DELETE {
+                    continue;
+                }
                 return Err(Fate::Wrong(annotation, format!("has {word:?}, which is none of {}", known.join(", "))));
             };
             goes[at] = true;
@@ -199,14 +208,18 @@ fn argo(node: &Node, hook: &str) -> Fate {
         Phase::Main
     } else if has("PostSync") {
         Phase::Post
+    } else if Hook::Argo(hook).runs_on_delete() {
+        return Fate::OnDelete;
     } else {
         return Fate::LeftOut(format!("{ARGO_HOOK}: {hook} has no counterpart here"));
     };
     staged(phase, number(node, SYNC_WAVE))
 }
 
+/// Like Helm, this skips an object with an unknown event and reads an invalid weight as 0.
 fn helm(node: &Node, hook: &str) -> Fate {
-    let words: Vec<&str> = hook.split(',').map(str::trim).collect();
+    let lower = hook.to_ascii_lowercase();
+    let words: Vec<&str> = lower.split(',').map(str::trim).collect();
     let known = [
         "pre-install",
         "post-install",
@@ -222,24 +235,18 @@ fn helm(node: &Node, hook: &str) -> Fate {
         "crd-install",
     ];
     if let Some(word) = words.iter().find(|word| !known.contains(word)) {
-        return Fate::Wrong(HELM_HOOK, format!("has {word:?}, which is none of {}", known.join(", ")));
+        return Fate::LeftOut(format!("{HELM_HOOK} has {word:?}, which is none of {}", known.join(", ")));
     }
-    let has = |word| words.contains(&word);
-    // What runs at an install comes first: that is what a rendering is.
-    let phase = if has("pre-install") || has("crd-install") {
-        Phase::Pre
-    } else if has("post-install") {
-        Phase::Post
-    } else if has("pre-upgrade") {
-        Phase::Pre
-    } else if has("post-upgrade") {
-        Phase::Post
+    let phase = if let Some(phase) = Hook::Helm(hook).derived_phase() {
+        if phase == "pre" { Phase::Pre } else { Phase::Post }
+    } else if Hook::Helm(hook).runs_on_delete() {
+        return Fate::OnDelete;
     } else if words.iter().any(|word| word.starts_with("test")) {
         return Fate::LeftOut(format!("it is a test of the chart ({HELM_HOOK}: {hook})"));
     } else {
         return Fate::LeftOut(format!("{HELM_HOOK}: {hook} has no counterpart here"));
     };
-    staged(phase, number(node, HELM_WEIGHT))
+    staged(phase, number(node, HELM_WEIGHT).or(Ok(0)))
 }
 
 fn staged(phase: Phase, number: Result<i32, Fate>) -> Fate {
@@ -281,7 +288,7 @@ fn text<'a>(node: &'a Node, annotation: &str) -> Option<&'a str> {
 }
 
 /// Sets a text below a path of maps, which are made where they are missing.
-fn set(node: &mut Node, path: &[&str], name: &str, value: &str) {
+pub(crate) fn set(node: &mut Node, path: &[&str], name: &str, value: &str) {
     let line = node.line;
     if let Some(entries) = map_at(node, path) {
         entries.retain(|(key, _)| key.text != name);

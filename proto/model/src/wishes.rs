@@ -19,6 +19,9 @@ pub const HOOK_DELETE: &str = "drover.dev/hook-delete";
 /// On a live object, `disabled`: hands off.
 pub const RECONCILE: &str = "drover.dev/reconcile";
 
+/// On a webhook configuration, `false`: create it without waiting for its Service.
+pub const WAIT_FOR_ENDPOINTS: &str = "drover.dev/wait-for-endpoints";
+
 /// How far the `drover.dev/order` of hooks lies before and after that of everything else.
 pub const HOOK_DISTANCE: i32 = 1_000_000;
 
@@ -138,20 +141,23 @@ impl Wishes {
 
     fn of_others(manifest: &Json) -> Self {
         let says = |name, word: &str| object::annotation(manifest, name).is_some_and(|value| is(value, word));
+        // Flux reads each of its keys as a label too.
+        let flux = |name, word| says(name, word) || object::label(manifest, name).is_some_and(|value| is(value, word));
         let options = object::annotation(manifest, ARGO_OPTIONS).unwrap_or_default();
         let has = |option: &str| options.split(',').any(|one| is(one, option));
         let prune =
-            if says(HELM_POLICY, "keep") || says(FLUX_PRUNE, "disabled") || has("Prune=false") || has("Delete=false") {
+            if says(HELM_POLICY, "keep") || flux(FLUX_PRUNE, "disabled") || has("Prune=false") || has("Delete=false") {
                 Prune::Keep
             } else if has("Prune=confirm") || has("Delete=confirm") {
                 Prune::Confirm
             } else {
                 Prune::Delete
             };
-        let is_replaced = has("Replace=true") || has("Force=true") || says(FLUX_FORCE, "enabled");
+        // `Replace=true` alone means `kubectl replace`, which deletes nothing.
+        let is_replaced = has("Force=true") || flux(FLUX_FORCE, "enabled");
         Self {
             prune,
-            create_only: says(FLUX_APPLY, "IfNotPresent"),
+            create_only: flux(FLUX_APPLY, "IfNotPresent"),
             replace: is_replaced.then_some(Replace::Recreate),
             ..Self::default()
         }
@@ -178,9 +184,9 @@ impl Wishes {
 /// Whether somebody asked, on the live object with this metadata, that hands are kept off it.
 #[must_use]
 pub fn is_hands_off(metadata: &Json) -> bool {
-    let annotation = |name| metadata.get("annotations").and_then(|all| all.get(name)).and_then(Json::as_str);
-    let says = |name, word| annotation(name).is_some_and(|value| is(value, word));
-    says(RECONCILE, "disabled") || says(FLUX_RECONCILE, "disabled") || says(FLUX_APPLY, "Ignore")
+    let says = |map: &str, name: &str, word| metadata[map][name].as_str().is_some_and(|value| is(value, word));
+    let flux = |map| says(map, FLUX_RECONCILE, "disabled") || says(map, FLUX_APPLY, "Ignore");
+    says("annotations", RECONCILE, "disabled") || flux("annotations") || flux("labels")
 }
 
 /// Whether objects of a kind are made anew where a field can't be changed, without being asked: nothing is lost with
@@ -221,7 +227,11 @@ mod tests {
         assert_eq!(prune(FLUX_PRUNE, "enabled"), Prune::Delete);
         let replace = |name, value| Wishes::read(&with(&[(name, value)])).unwrap().replace;
         assert_eq!(replace(REPLACE, "orphan"), Some(Replace::Orphan));
-        assert_eq!(replace(ARGO_OPTIONS, "Replace=true"), Some(Replace::Recreate));
+        assert_eq!(replace(ARGO_OPTIONS, "Replace=true"), None);
+        assert_eq!(replace(ARGO_OPTIONS, "Replace=true,Force=true"), Some(Replace::Recreate));
+        let labelled = json!({"metadata": {"labels": {FLUX_PRUNE: "disabled", FLUX_FORCE: "enabled"}}});
+        let labelled = Wishes::read(&labelled).unwrap();
+        assert_eq!((labelled.prune, labelled.replace), (Prune::Keep, Some(Replace::Recreate)));
         assert_eq!(replace(FLUX_FORCE, "Enabled"), Some(Replace::Recreate));
         assert!(Wishes::read(&with(&[(APPLY, "createOnly")])).unwrap().create_only);
         assert!(Wishes::read(&with(&[(FLUX_APPLY, "IfNotPresent")])).unwrap().create_only);

@@ -24,6 +24,13 @@ pub(crate) struct Claim {
     pub(crate) labels: BTreeMap<String, String>,
 }
 
+impl Claim {
+    pub(crate) fn is_of_helm_release(&self, namespace: &str, release: &str) -> bool {
+        let has_label = |key: &str, value: &str| self.labels.get(key).is_some_and(|one| one == value);
+        self.namespace == namespace && has_label("owner", "helm") && has_label("name", release)
+    }
+}
+
 /// The marks on a live object.
 pub(crate) fn claims(live: &Json) -> Vec<Claim> {
     let annotation = |name: &str| object::annotation(live, name).filter(|value| !value.is_empty());

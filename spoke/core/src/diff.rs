@@ -8,7 +8,7 @@ use proto_model::wishes::Prune;
 
 use crate::health::{self, Assessment, Checks};
 use crate::inventory::Tracked;
-use crate::port::{Live, OWNER_LABEL};
+use crate::port::{FieldPath, Live, OWNER_LABEL};
 
 /// What is known of a live object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,6 +41,12 @@ pub struct Seen {
     pub scaled: bool,
     /// Whether a tool of people owns fields that a bundle owns as well.
     pub joint: bool,
+    /// Whether a bundle owns `spec.replicas`.
+    pub owns_replicas: bool,
+    /// Fields that people set with kubectl and no bundle owns.
+    pub manual_fields: Vec<FieldPath>,
+    /// The hook run that created it.
+    pub hook_run: Option<String>,
     /// Whether its annotations ask that it stays.
     pub is_kept: bool,
     /// Whether it lacks the label by which watches find it.
@@ -78,6 +84,9 @@ impl Seen {
             hands_off: live.hands_off,
             scaled: live.scaled,
             joint: live.joint,
+            owns_replicas: live.owns_replicas,
+            manual_fields: live.manual_fields.clone(),
+            hook_run: live.hook_run.clone(),
             is_unlabelled: live.object.as_ref().is_some_and(|one| one["metadata"]["labels"][OWNER_LABEL].is_null()),
             assessment,
         }
@@ -161,6 +170,9 @@ mod tests {
             deleting: None,
             hands_off: false,
             scaled: false,
+            owns_replicas: false,
+            manual_fields: Vec::new(),
+            hook_run: None,
             joint: false,
             is_kept: false,
             is_unlabelled: false,

@@ -151,6 +151,12 @@ pub(crate) fn remove(manifest: &mut Json, path: &Path) {
     }
 }
 
+/// Pointers of the generated Secret keys whose live values are kept.
+pub(crate) fn kept_data(manifest: &Json) -> impl Iterator<Item = String> {
+    let keys = proto_model::object::annotation(manifest, proto_model::generated::KEEP_DATA);
+    keys.into_iter().flat_map(|keys| keys.split(',')).map(|key| format!("/data/{key}"))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -9,9 +9,12 @@ use proto_model::variant::ServiceAccount;
 use proto_model::{Digest, Identity, Wishes};
 use serde::{Deserialize, Serialize};
 
+use crate::hook_run::HookRun;
 use crate::ledger::Unreadable;
 
 const VERSION: u32 = 1;
+/// Adds `hooks`. Only bundles with hooks are written in it, so an older spoke can read all others.
+const HOOKS_VERSION: u32 = 2;
 
 /// What is known of one owned object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,6 +87,17 @@ pub struct Spent {
     pub count: u64,
 }
 
+/// The stored state of a bundle's hooks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Hooks {
+    /// The current or last run.
+    pub run: Option<HookRun>,
+    /// The bound manifests of delete hooks that have yet to run. The ledger drops a bundle's content when it is removed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub on_delete: Vec<serde_json::Value>,
+}
+
 /// What is durable of one bundle beside its assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inventory {
@@ -97,6 +111,8 @@ pub struct Inventory {
     pub spent: Spent,
     /// While it is removed, the bundles that it depended on: its content is gone from the ledger then.
     pub depended_on: BTreeSet<String>,
+    /// The state of its hooks.
+    pub hooks: Hooks,
     /// Its objects.
     pub objects: BTreeMap<Identity, Tracked>,
 }
@@ -114,6 +130,8 @@ struct Record {
     spent: Spent,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     depended_on: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    hooks: Hooks,
     objects: Vec<Line>,
 }
 
@@ -143,7 +161,8 @@ impl Inventory {
         let line =
             |(identity, tracked): (&Identity, &Tracked)| Line { identity: identity.clone(), tracked: tracked.clone() };
         let record = Record {
-            version: VERSION,
+            version: if is_default(&self.hooks) { VERSION } else { HOOKS_VERSION },
+            hooks: self.hooks.clone(),
             bundle: bundle.into(),
             installed: self.installed,
             variant: self.variant,
@@ -168,7 +187,7 @@ impl Inventory {
             ))
         };
         let record: Record = serde_json::from_slice(bytes).map_err(|error| unreadable(error.to_string()))?;
-        if record.version != VERSION || record.bundle != bundle {
+        if !(VERSION..=HOOKS_VERSION).contains(&record.version) || record.bundle != bundle {
             return Err(unreadable(format!("format {} of {}", record.version, record.bundle)));
         }
         let objects = record.objects.into_iter().map(|line| (line.identity, line.tracked));
@@ -178,6 +197,7 @@ impl Inventory {
             account: record.account,
             spent: record.spent,
             depended_on: record.depended_on,
+            hooks: record.hooks,
             objects: objects.collect(),
         })
     }

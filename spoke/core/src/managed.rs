@@ -5,6 +5,8 @@
 
 use serde_json::{Map, Value as Json};
 
+use crate::port::FieldPath;
+
 /// One manager's entry.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Entry<'a>(&'a Json);
@@ -326,6 +328,52 @@ pub(crate) fn place_at(list: &Json, step: &str) -> Option<usize> {
         }
         _ => None,
     }
+}
+
+/// The entries of an object's `metadata`.
+pub(crate) fn entries_of(metadata: &Json) -> impl Iterator<Item = Entry<'_>> {
+    metadata["managedFields"].as_array().into_iter().flatten().map(Entry)
+}
+
+pub(crate) fn is_owned_by_bundle(metadata: &Json, path: &[impl AsRef<str>]) -> bool {
+    let mut ours =
+        entries_of(metadata).filter(|entry| entry.manager().starts_with("drover/")).filter_map(Entry::fields);
+    ours.any(|fields| path.iter().try_fold(fields, |fields, step| fields.get(step.as_ref())).is_some())
+}
+
+/// The `managedFields` in which `ours` alone owns these fields, so that its next apply without them removes them. Unlike a patch,
+/// this removes a field in the same request that sets its replacement, before the server can default it again.
+pub(crate) fn claimed(object: &Json, ours: &str, paths: &[FieldPath]) -> Option<Json> {
+    if paths.is_empty() || !entries(object).any(|entry| entry.is_of(ours)) {
+        return None;
+    }
+    let rewritten = entries(object).filter_map(|entry| {
+        let mut rewritten = entry.0.clone();
+        let fields = &mut rewritten["fieldsV1"];
+        for path in paths {
+            if entry.is_of(ours) {
+                unite(
+                    fields,
+                    &path.iter().rev().fold(serde_json::json!({}), |below, step| serde_json::json!({step: below})),
+                );
+            } else {
+                disown(fields, path);
+            }
+        }
+        (!is_leaf(fields)).then_some(rewritten)
+    });
+    Some(rewritten.collect())
+}
+
+/// Removes a path from a field set, with the parents that it leaves empty. Returns whether it was there.
+fn disown(fields: &mut Json, path: &[String]) -> bool {
+    let (Some((step, rest)), Some(fields)) = (path.split_first(), fields.as_object_mut()) else { return false };
+    let Some(below) = fields.get_mut(step) else { return false };
+    let was_there = rest.is_empty() || disown(below, rest);
+    if rest.is_empty() || was_there && is_leaf(below) {
+        fields.remove(step);
+    }
+    was_there
 }
 
 #[cfg(test)]

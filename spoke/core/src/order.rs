@@ -5,7 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use proto_model::wishes::HOOK_DISTANCE;
+use proto_model::limits;
+use proto_model::wishes::{HOOK_DISTANCE, WAIT_FOR_ENDPOINTS};
 use proto_model::{GroupKind, Identity, object};
 use serde_json::Value as Json;
 
@@ -29,6 +30,8 @@ pub struct Stage {
     order: i32,
     /// Place of the kind in the usual order.
     rank: u8,
+    /// The position of a hook that must finish before anything later starts; 0 for other objects.
+    sequence: u32,
 }
 
 impl Stage {
@@ -42,7 +45,13 @@ impl Stage {
         };
         // The author's number moves things only among the things that have no fixed place.
         let order = if matches!(class, EVERYTHING_ELSE | HOOKS) { order } else { 0 };
-        Self { class, order, rank: rank(kind) }
+        Self { class, order, rank: rank(kind), sequence: 0 }
+    }
+
+    /// A stage of its own for a hook that runs alone.
+    #[must_use]
+    pub fn in_sequence(self, sequence: u32) -> Self {
+        Self { sequence, ..self }
     }
 
     /// Whether what comes before must also be Healthy before `self` begins: the author has put a
@@ -50,6 +59,7 @@ impl Stage {
     #[must_use]
     pub fn is_after_border(&self, before: &Self) -> bool {
         match self.class {
+            _ if before.sequence > 0 => true,
             EVERYTHING_ELSE => before.class == EVERYTHING_ELSE && self.order > before.order,
             HOOKS => before.class < HOOKS || self.order > before.order,
             _ => false,
@@ -91,6 +101,24 @@ pub fn called_services(kind: &GroupKind, manifest: &Json) -> Vec<(String, String
         Some((text(service, "namespace")?, text(service, "name")?))
     });
     called.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// How long a webhook configuration waits for its Services. The wait ends because some operators read the configuration before they
+/// become ready. It is longer where an unanswered webhook would block built-in kinds for the whole cluster.
+#[must_use]
+pub fn endpoint_wait_millis(manifest: &Json) -> u64 {
+    fn items<'a>(value: &'a Json, key: &str) -> impl Iterator<Item = &'a Json> {
+        value[key].as_array().into_iter().flatten()
+    }
+    let rules = items(manifest, "webhooks").flat_map(|webhook| items(webhook, "rules"));
+    let mut groups = rules.flat_map(|rule| items(rule, "apiGroups")).filter_map(Json::as_str);
+    if object::annotation(manifest, WAIT_FOR_ENDPOINTS) == Some("false") {
+        0
+    } else if groups.any(|group| !group.contains('.') || group.ends_with(".k8s.io")) {
+        limits::BUILT_IN_WEBHOOK_WAIT_MILLIS
+    } else {
+        limits::CUSTOM_WEBHOOK_WAIT_MILLIS
+    }
 }
 
 /// Whether an EndpointSlice has an endpoint that is ready.

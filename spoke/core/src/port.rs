@@ -233,6 +233,12 @@ pub struct Live {
     pub scaled: bool,
     /// Whether a tool with which people write manifests owns fields that a bundle owns as well.
     pub joint: bool,
+    /// Whether a bundle owns `spec.replicas`.
+    pub owns_replicas: bool,
+    /// Fields that people set with kubectl and no bundle owns.
+    pub manual_fields: Vec<FieldPath>,
+    /// The hook run that created it.
+    pub hook_run: Option<String>,
     /// The field manager, other than ours, that wrote last, as managedFields tell it.
     pub changed_by: Option<String>,
     /// Whether its kind has a status subresource, which a controller writes. Told by answers to
@@ -241,6 +247,9 @@ pub struct Live {
     /// The whole object, where it was read or watched whole; `None` from a metadata watch.
     pub object: Option<Arc<Json>>,
 }
+
+/// A field, as the steps of `managedFields`: `f:NAME` for a key, `k:{…}` for a list item.
+pub type FieldPath = Vec<String>;
 
 impl Live {
     /// Reads a live object as an API server returns it. `kind` is whose object it is (a metadata
@@ -262,6 +271,9 @@ impl Live {
             prune: prune(metadata),
             scaled: scaler::has_set(metadata),
             joint: managed::are_joint(metadata),
+            owns_replicas: managed::is_owned_by_bundle(metadata, &["f:spec", "f:replicas"]),
+            manual_fields: crate::manual_fields::find(metadata),
+            hook_run: metadata["annotations"][proto_model::hook::RUN].as_str().map(str::to_owned),
             changed_by: rival::last_writer(metadata),
             has_status: false,
             object,
@@ -281,14 +293,17 @@ fn items<'a>(metadata: &'a Json, key: &str) -> impl Iterator<Item = &'a Json> {
 
 /// Read from metadata alone, since of many kinds nothing else is watched.
 fn prune(metadata: &Json) -> Prune {
-    let annotation = |name: &str| metadata.get("annotations")?.get(name).cloned();
-    let asks = wishes::READ.iter().filter_map(|name| Some(((*name).to_owned(), annotation(name)?)));
-    let asks: Map<String, Json> = asks.collect();
-    if asks.is_empty() {
-        Prune::default()
-    } else {
-        Wishes::read_live(&json!({"metadata": {"annotations": asks}})).prune
+    let known = |map: &str| -> Map<String, Json> {
+        wishes::READ
+            .iter()
+            .filter_map(|name| Some(((*name).to_owned(), metadata.get(map)?.get(name)?.clone())))
+            .collect()
+    };
+    let (annotations, labels) = (known("annotations"), known("labels"));
+    if annotations.is_empty() && labels.is_empty() {
+        return Prune::default();
     }
+    Wishes::read_live(&json!({"metadata": {"annotations": annotations, "labels": labels}})).prune
 }
 
 /// A digest of the fields of each of our managers. A manager has an entry per API version for a

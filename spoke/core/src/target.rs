@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::bind;
 use proto_model::report::{ObjectProblem, cut};
+use proto_model::variant::{Drift, Settings};
 use proto_model::{Digest, GroupKind, Identity, Object, Variables, Wishes, object};
 use serde_json::Value as Json;
 
+use crate::hook_run::Role;
 use crate::order::{self, Stage};
 use crate::pack::Content;
 use crate::port::Kind;
@@ -37,6 +39,16 @@ pub struct Target {
     pub calls: Vec<(String, String)>,
     /// Whether it is a Job that is cleaned away once it has ended.
     pub expires: bool,
+    /// How long it waits for `calls`.
+    pub endpoint_wait_millis: u64,
+    /// Its part in the current hook run.
+    pub role: Role,
+    /// JSON pointers of the fields that its bundle ignores.
+    pub ignored: Vec<String>,
+    /// Whether fields that people add are removed.
+    pub is_strict: bool,
+    /// Whether the manifest sets `spec.replicas`.
+    pub sets_replicas: bool,
 }
 
 /// What a bundle wants, as far as the kinds of its objects are known.
@@ -174,6 +186,11 @@ pub fn wanted(bound: &[Json], namespace: Option<&str>, scopes: &Scopes) -> Resul
         wanted.scales.extend(scaler::target(&identity, manifest));
         let target = Target {
             index,
+            endpoint_wait_millis: order::endpoint_wait_millis(manifest),
+            role: Role::Ordinary,
+            ignored: Vec::new(),
+            is_strict: false,
+            sets_replicas: !manifest["spec"]["replicas"].is_null(),
             wishes,
             calls: order::called_services(&identity.kind, manifest),
             version: kind.version,
@@ -196,6 +213,23 @@ pub fn wanted(bound: &[Json], namespace: Option<&str>, scopes: &Scopes) -> Resul
         .filter(|name| wanted.targets.keys().any(|identity| identity.namespace == *name))
         .map(str::to_owned);
     Ok(wanted)
+}
+
+impl Wanted {
+    /// Notes on each target the settings of its bundle that concern it.
+    pub(crate) fn apply_settings(&mut self, settings: &Settings, bound: &[Json]) {
+        for (identity, target) in &mut self.targets {
+            let Some(manifest) = bound.get(target.index) else { continue };
+            let ignored = crate::ignore::pointers(&settings.ignore, identity, manifest);
+            target.ignored = ignored.into_iter().map(str::to_owned).chain(crate::ignore::kept_data(manifest)).collect();
+            target.is_strict = settings.drift == Drift::Strict;
+        }
+    }
+}
+
+/// The scopes of manifests whose namespaces are already filled in.
+pub(crate) fn scopes_of(placed: &[Json]) -> Scopes {
+    placed.iter().filter_map(|one| Some((kind_of(one)?, one["metadata"]["namespace"].is_string()))).collect()
 }
 
 /// Kind and version of a manifest.

@@ -6,4 +6,13 @@ mod memory {
 
 mod kube {
     tests_cluster::conformance_cases!(tests_cluster::conformance::World::kube);
+
+    // These depend on kubectl, the scheduler, or validation that the in-memory cluster does not have.
+    tests_cluster::conformance_cases! { @each tests_cluster::conformance::World::kube;
+        helm_hooks: hooks_of_equal_weight_run_in_sequence
+        day_two: replicas_survive_the_move_to_an_autoscaler
+        day_two: a_port_that_was_renumbered_by_hand_is_corrected
+        day_two: fields_that_exclude_the_wanted_ones_are_removed
+        day_two: added_fields_are_drift_and_strict_removes_them
+    }
 }

@@ -53,6 +53,12 @@ fn a_fleet_is_upgraded_in_the_middle_of_a_rollout() -> Result<()> {
 
     let third = upgrade.release_to_canary("three")?;
     upgrade.approve(&third, "a release by the new hub")?;
+    // The chart's delete hook needs a newer spoke. That holds the chart alone, until the spoke is upgraded.
+    let held = fleet::bundle(&upgrade.hub.fleet.status()?, "dark", "main/chart").map(|chart| chart["hold"].clone());
+    ensure!(held.as_ref().is_some_and(|hold| hold["kind"] == "spokeTooOld"), "{held:?}");
+    upgrade.hub.fleet.use_programs(&upgrade.new);
+    upgrade.spokes(&["dark"])?;
+    upgrade.wait_until_applied(&CLUSTERS, "main/chart", &third)?;
     let reasons = ["first release", "after the upgrade", "replica 1", "replica 2", "replica 3"].map(String::from);
     // The hook deleted itself after the first install.
     upgrade.hub.nothing_is_lost(&reasons, &CLUSTERS, &["migrate"])?;

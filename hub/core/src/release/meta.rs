@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::bind::{self, BindError, Use};
-use proto_model::object::{BadObject, identity};
+use proto_model::generated::{GENERATED, TEMPLATE};
+use proto_model::hook::{DELETE_HOOK_RULES, Hook};
+use proto_model::object::{BadObject, annotation, identity};
 use proto_model::variant::{BASELINE_APPLY_RULES, Binds, Dependency, OnRemoval};
 use proto_model::{Digest, HealthCheck, Identity, Object, Settings, Variables, Variant, Wishes};
 use serde_json::{Value as Json, json};
@@ -42,6 +44,10 @@ pub struct ObjectMeta {
     pub uses: BTreeSet<Use>,
     /// What it asks of whoever applies and removes it.
     pub wishes: Wishes,
+    /// Whether it is a hook that runs only when its bundle is removed.
+    pub is_delete_hook: bool,
+    /// Whether it has placeholders for generated values.
+    pub is_template: bool,
 }
 
 /// Why nothing can be told of an object.
@@ -90,6 +96,12 @@ impl VariantMeta {
         let apply_rules = self.apply_rules;
         let objects = self.objects.iter().map(|object| object.digest).collect();
         Variant { settings: Settings { health, apply_rules, ..settings.clone() }, objects }
+    }
+
+    /// Whether it has placeholders for generated values, and must be filled in for each cluster.
+    #[must_use]
+    pub fn is_template(&self) -> bool {
+        self.objects.iter().any(|object| object.is_template)
     }
 
     /// Whether names or namespaces depend on variables.
@@ -146,10 +158,16 @@ impl ObjectMeta {
         let api_version = manifest.get("apiVersion").and_then(Json::as_str).unwrap_or_default().to_owned();
         // What can't be read was a defect of the rendering.
         let wishes = Wishes::read_live(&manifest);
-        Ok(Self { digest, identity, api_version, labels, uses: bind::uses(&manifest, &settings.binds)?, wishes })
+        let is_delete_hook = Hook::of(&manifest).is_some_and(Hook::is_delete_only);
+        let is_template = annotation(&manifest, GENERATED) == Some(TEMPLATE);
+        let uses = bind::uses(&manifest, &settings.binds)?;
+        Ok(Self { digest, identity, api_version, labels, uses, wishes, is_delete_hook, is_template })
     }
 
     fn required_rules(&self) -> u32 {
+        if self.is_delete_hook {
+            return DELETE_HOOK_RULES;
+        }
         if self.wishes == Wishes::default() { 0 } else { BASELINE_APPLY_RULES }
     }
 

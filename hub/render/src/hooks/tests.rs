@@ -26,6 +26,7 @@ fn order_of(annotations: &str) -> Option<String> {
 fn hooks_come_before_and_after() {
     for (annotations, order) in [
         ("helm.sh/hook: pre-install", "-1000000"),
+        ("helm.sh/hook: pre-install, helm.sh/hook-weight: soon", "-1000000"),
         ("helm.sh/hook: 'pre-install,pre-upgrade', helm.sh/hook-weight: '-5'", "-1000005"),
         ("helm.sh/hook: post-install, helm.sh/hook-weight: '3'", "1000003"),
         ("helm.sh/hook: 'post-upgrade, post-install'", "1000000"),
@@ -45,7 +46,7 @@ fn what_has_no_place_is_left_out_and_listed() {
     for (annotations, word) in [
         ("helm.sh/hook: test", "test of the chart"),
         ("helm.sh/hook: test-success", "test of the chart"),
-        ("helm.sh/hook: 'pre-delete,post-delete'", "no counterpart"),
+        ("helm.sh/hook: pre-instal", "none of"),
         ("helm.sh/hook: pre-rollback", "no counterpart"),
         ("argocd.argoproj.io/hook: Skip", "no counterpart"),
         ("argocd.argoproj.io/hook: SyncFail", "no counterpart"),
@@ -56,30 +57,26 @@ fn what_has_no_place_is_left_out_and_listed() {
     }
 }
 
-/// There is no first install here: what is only for upgrades runs at the first time, too.
 #[test]
-fn hooks_of_upgrades_alone_are_noted() {
-    for (annotations, notes) in [
-        ("helm.sh/hook: pre-upgrade", 1),
-        ("helm.sh/hook: 'post-upgrade, pre-upgrade'", 1),
-        ("helm.sh/hook: 'pre-upgrade, pre-install'", 0),
-        ("helm.sh/hook: post-install", 0),
-        ("helm.sh/hook: pre-upgrade, argocd.argoproj.io/hook: PreSync", 0),
-    ] {
-        let (objects, found, defects) = mapped(&object("Job", annotations));
-        assert!(objects.len() == 1 && defects.is_empty() && found.len() == notes, "{annotations}: {found:?}");
-        assert!(found.iter().all(|one| one.contains("where the bundle is new")), "{found:?}");
-    }
+fn a_delete_hook_is_kept_and_does_not_start_other_hooks_again() {
+    let install = object("Job", "helm.sh/hook: pre-install");
+    let (objects, notes, _) = mapped(&(install.clone() + &object("Pod", "helm.sh/hook: 'pre-delete,post-delete'")));
+    assert_eq!((objects.len(), notes.len()), (2, 0));
+    assert_eq!(objects[0], mapped(&install).0[0]);
+}
+
+#[test]
+fn an_unknown_delete_policy_of_helm_is_a_note() {
+    let (objects, notes, defects) =
+        mapped(&object("Job", "helm.sh/hook: pre-upgrade, helm.sh/hook-delete-policy: never"));
+    assert!(objects.len() == 1 && defects.is_empty() && notes.len() == 1 && notes[0].contains("ignored"), "{notes:?}");
 }
 
 #[test]
 fn hooks_that_nobody_knows_are_defects() {
-    for annotations in [
-        "helm.sh/hook: pre-instal",
-        "argocd.argoproj.io/hook: Before",
-        "drover.dev/hook: before",
-        "helm.sh/hook: pre-install, helm.sh/hook-weight: soon",
-    ] {
+    for annotations in
+        ["argocd.argoproj.io/hook: Before", "drover.dev/hook: before", "drover.dev/hook: pre, drover.dev/order: soon"]
+    {
         let (objects, _, defects) = mapped(&object("Job", annotations));
         assert!(objects.is_empty() && defects.len() == 1, "{annotations}");
     }
@@ -131,9 +128,7 @@ fn hooks_go_again_as_their_policies_say() {
     ] {
         assert_eq!(goes(&annotations).as_deref(), word, "{annotations}");
     }
-    for annotations in
-        [format!("{helm}hook-succeded"), format!("{argo}hook-succeeded"), "drover.dev/hook-delete: succeeded".into()]
-    {
+    for annotations in [format!("{argo}hook-succeeded"), "drover.dev/hook-delete: succeeded".into()] {
         let (_, _, defects) = mapped(&object("Job", &annotations));
         assert!(defects.len() == 1 && defects[0].contains("hook-delete"), "{annotations}: {defects:?}");
     }

@@ -129,6 +129,12 @@ pub const OBSERVATIONS_PER_TURN_MAX: usize = 64;
 /// How long the Lease of a cluster is good for, in seconds; renewed every third of it, and with one
 /// write each: at most three a minute.
 pub const LEASE_SECS: u32 = 75;
+/// How long a webhook configuration that intercepts only custom resources waits for a ready endpoint.
+pub const CUSTOM_WEBHOOK_WAIT_MILLIS: u64 = 30_000;
+/// The same for one that intercepts built-in kinds.
+pub const BUILT_IN_WEBHOOK_WAIT_MILLIS: u64 = 300_000;
+/// Manually added fields that are tracked for one object.
+pub const MANUAL_FIELDS_MAX: usize = 64;
 /// Longest suspension of a bundle or cluster, in seconds.
 pub const SUSPENSION_SECS_MAX: u64 = 30 * 24 * 3600;
 /// Suspensions of one cluster at its hub: of the cluster as a whole and of single bundles.

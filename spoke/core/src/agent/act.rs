@@ -29,6 +29,8 @@ struct Circumstances {
     is_namespace_brought: bool,
     /// Steps that can be carried out now, and one more to know that there is more.
     steps_max: usize,
+    /// The targets are delete hooks, which run before anything is pruned.
+    is_removal: bool,
 }
 
 impl Agent {
@@ -61,6 +63,7 @@ impl Agent {
             return;
         };
         let settings = content.variant().settings.clone();
+        self.advance_hook_run(name);
         self.mind_unwatched(name);
         self.mind_classes(name);
         let mut problems = self.unmet(&settings.depends_on);
@@ -72,6 +75,7 @@ impl Agent {
             is_open: are_kinds_clear && are_dependencies_met,
             is_namespace_brought: self.is_brought_elsewhere(name, settings.namespace.as_deref()),
             steps_max: self.steps_max() + limits::STEPS_AHEAD_MAX,
+            is_removal: false,
         };
         self.find_heirs(name);
         let Some(bundle) = self.bundles.get_mut(name) else {
@@ -382,7 +386,7 @@ fn decide(bundle: &mut Bundle, circumstances: &Circumstances) -> (Vec<Step>, boo
     let goes_over = |identity: &Identity| bundle.heirs.as_ref().is_some_and(|heirs| heirs.contains_key(identity));
     let goes_first =
         |(identity, slot): (&Identity, &Slot)| slot.goes_first() && !may_be_named(identity) && !goes_over(identity);
-    let must_wait = is_open && bundle.slots.iter().any(goes_first);
+    let must_wait = is_open && !circumstances.is_removal && bundle.slots.iter().any(goes_first);
     let comes_first = must_wait && ready.unknown.is_empty();
     is_open &= !must_wait;
     let mut before: Option<Stage> = None;
@@ -398,9 +402,10 @@ fn decide(bundle: &mut Bundle, circumstances: &Circumstances) -> (Vec<Step>, boo
         }
         before = Some(target.stage);
         // Whoever asked for hands off answers for what comes after.
-        let is_applied = slot.is_applied() || slot.is_hands_off();
+        let is_applied = slot.is_applied() || slot.is_hands_off() || slot.is_idle_hook();
         is_done &= is_applied && !holds_up(identity, slot);
-        is_healthy &= is_applied && slot.health().0 == Health::Healthy;
+        let is_skipped = circumstances.is_removal && slot.is_hands_off();
+        is_healthy &= is_applied && slot.health().0 == Health::Healthy || is_skipped;
         match decide_object(identity, slot, is_open, circumstances) {
             Next::Nothing => {}
             Next::At(at) => wake = Some(wake.map_or(at, |before| before.min(at))),
@@ -435,7 +440,8 @@ enum Next {
 
 /// Whether an object asks for this step now, where its turn has come.
 pub(super) fn is_next(identity: &Identity, slot: &Slot, step: &Step, drift: Drift, now: u64) -> bool {
-    let circumstances = Circumstances { now, drift, is_open: true, is_namespace_brought: true, steps_max: 1 };
+    let circumstances =
+        Circumstances { now, drift, is_open: true, is_namespace_brought: true, steps_max: 1, is_removal: false };
     matches!(decide_object(identity, slot, true, &circumstances), Next::Step(next) if next == *step)
 }
 
@@ -462,15 +468,16 @@ fn decide_object(identity: &Identity, slot: &Slot, is_open: bool, circumstances:
         // Since it was seen to be missing somebody may have made one.
         Verdict::Apply(why)
             if slot.is_long_absent(circumstances.now)
-                && if why == Why::Content { is_open } else { circumstances.drift == Drift::Correct } =>
+                && if why == Why::Content { is_open } else { circumstances.drift != Drift::Report } =>
         {
             Next::Step(Step::Look(identity.clone()))
         }
+        Verdict::Apply(Why::Content) if is_open && slot.is_stale_hook() => Next::Step(Step::Remove(identity.clone())),
         Verdict::Apply(Why::Content) if is_open && slot.waits_for_services() => {
             Next::Step(Step::Await(identity.clone()))
         }
         Verdict::Apply(Why::Content) if is_open => Next::Step(Step::Apply(identity.clone(), Why::Content)),
-        Verdict::Apply(why @ (Why::Drifted | Why::Missing)) if circumstances.drift == Drift::Correct => {
+        Verdict::Apply(why @ (Why::Drifted | Why::Missing)) if circumstances.drift != Drift::Report => {
             let at = slot.correct_at(&identity.name);
             if slot.is_to_be_looked_into() {
                 Next::Step(Step::Look(identity.clone()))
@@ -482,4 +489,17 @@ fn decide_object(identity: &Identity, slot: &Slot, is_open: bool, circumstances:
         }
         _ => Next::Nothing,
     }
+}
+
+/// The next steps for the delete hooks of a bundle that is being removed.
+pub(super) fn decide_hooks(bundle: &mut Bundle, now: u64, steps_max: usize) -> Vec<Step> {
+    let circumstances = Circumstances {
+        now,
+        drift: Drift::Correct,
+        is_open: true,
+        is_namespace_brought: true,
+        steps_max,
+        is_removal: true,
+    };
+    decide(bundle, &circumstances).0
 }

@@ -11,7 +11,7 @@ use super::slot::Slot;
 use super::step::Step;
 use crate::diff::{Sight, Verdict, Why};
 use crate::health::{Assessment, Checks};
-use crate::inventory::{Inventory, Spent};
+use crate::inventory::{Hooks, Inventory, Spent};
 use crate::order;
 use crate::port::{Failure, Kind, Reason};
 use crate::retry;
@@ -137,6 +137,9 @@ pub(super) struct Bundle {
     pub(super) spent: Spent,
     /// What it depended on, while it goes.
     pub(super) depended_on: BTreeSet<String>,
+    pub(super) hooks: Hooks,
+    /// This process started the install run, so no existing object can be from an interrupted attempt.
+    pub(super) is_first_attempt: bool,
     /// The health checks of its content.
     pub(super) checks: Arc<Checks>,
     pub(super) plan: Plan,
@@ -173,6 +176,7 @@ impl Bundle {
             account: inventory.account,
             spent: inventory.spent,
             depended_on: inventory.depended_on,
+            hooks: inventory.hooks,
             slots: slots.map(inherited).collect(),
             ..Self::default()
         }
@@ -187,6 +191,7 @@ impl Bundle {
             account: self.account.clone(),
             spent: self.spent,
             depended_on: self.depended_on.clone(),
+            hooks: self.hooks.clone(),
             objects: self.slots.iter().map(line).collect(),
         }
     }
@@ -200,6 +205,7 @@ impl Bundle {
             variant: self.variant,
             account: self.account.clone(),
             slots: slots.collect(),
+            hooks: std::mem::take(&mut self.hooks),
             unsaved_since: self.unsaved_since,
             ..Self::default()
         };
@@ -275,6 +281,11 @@ impl Bundle {
 
     /// Whether all objects that it wants are applied and Healthy.
     pub(super) fn is_healthy(&self) -> bool {
+        !self.has_pending_hook_phase() && self.are_targets_healthy()
+    }
+
+    /// Whether everything in the current plan is applied and Healthy.
+    pub(super) fn are_targets_healthy(&self) -> bool {
         self.is_applied() && self.targets().all(|(_, slot)| slot.health().0 == Health::Healthy)
     }
 

@@ -275,6 +275,7 @@ impl Agent {
         slot.is_durable &= before.uid.as_ref().is_none_or(|uid| *uid == live.uid);
         slot.was_deleted = false;
         slot.is_sent = false;
+        slot.rejection = Default::default();
         if slot.sight == Sight::Foreign {
             slot.sight = Sight::Unknown;
         }
@@ -313,6 +314,11 @@ impl Agent {
             return;
         };
         let is_update = matches!(slot.sight, Sight::Live(_) | Sight::Unknown);
+        if slot.exists() && slot.rejection.retry(&failure) {
+            slot.forget_correction();
+            self.dirty.insert(name.to_owned());
+            return;
+        }
         // What was taken before can't be a field that may not change: somebody's policy refuses it.
         let may_be_unchangeable = failure.reason == Reason::Invalid
             && is_update

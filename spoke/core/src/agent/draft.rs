@@ -65,6 +65,10 @@ impl Agent {
                 || slot.contest.is_some()
                 || rules.is_some_and(|rules| rules.iter().any(|rule| rule.may_select(identity)))
                 || self.is_scaled_by_a_bundle(identity)
+                || slot.rejection.message.is_some()
+                || slot.drops_replicas()
+                || slot.target.as_ref().is_some_and(|target| !target.ignored.is_empty())
+                || slot.is_strict() && slot.manual_fields().next().is_some()
                 || is_joint()
                 || is_scaled())
     }
@@ -142,7 +146,7 @@ impl Agent {
         let slot = self.bundles.get(name).and_then(|bundle| bundle.slots.get(identity));
         let is_of_people = slot.is_some_and(|slot| slot.tracked.former == Some(Former::People));
         // What people set and Git never had is theirs, unless the bundle is to win.
-        let takes_all = self.contents.get(name).is_none_or(|one| one.variant().settings.adopt == Adopt::Always);
+        let takes_all = self.adopt_policy(name, &live).is_none_or(|adopt| adopt == Adopt::Always);
         let leaves_rest = is_of_people && !takes_all && matches!(draft.then, Then::Apply(_));
         let own = if leaves_rest { self.marked_manifest(name, identity) } else { None };
         let own = own.map(|manifest| managed::Own { manifest, fresh: Json::Null });
@@ -219,7 +223,7 @@ impl Agent {
             }
             _ => None,
         };
-        let Some(managed) = moved else {
+        let Some(managed) = moved.or_else(|| self.claim_unwanted_fields(&draft, &live)) else {
             self.carry_out_draft(&draft, &live);
             return;
         };
@@ -284,7 +288,9 @@ impl Agent {
             self.put_marks_on(name, live);
             return;
         }
-        if why == Why::Drifted && self.is_only_left_alone(name, live, &sent) {
+        let has_claimed =
+            self.slot_mut(name, identity).is_some_and(|slot| std::mem::take(&mut slot.has_claimed_fields));
+        if why == Why::Drifted && !has_claimed && self.is_only_left_alone(name, live, &sent) {
             self.accept(name, identity, live);
             return;
         }
@@ -325,13 +331,22 @@ impl Agent {
 
     /// What is applied to a live object: the bound manifest with marks, less what is left alone.
     pub(super) fn sent(&mut self, name: &str, identity: &Identity, live: &Live) -> Option<Json> {
-        let manifest = self.marked_manifest(name, identity)?;
-        let Some(object) = &live.object else { return Some(manifest) };
-        let content = self.contents.get(name)?;
+        let mut manifest = self.marked_manifest(name, identity)?;
+        let (Some(object), Some(content)) = (&live.object, self.contents.get(name)) else { return Some(manifest) };
+        // Unlike an ignored field, a generated key is created when the live Secret lacks it.
+        let kept: Vec<String> =
+            ignore::kept_data(&manifest).filter(|pointer| object.pointer(pointer).is_some()).collect();
         let mut pointers = ignore::pointers(&content.variant().settings.ignore, identity, &manifest);
+        pointers.extend(kept.iter().map(String::as_str));
         let slot = self.bundles.get(name).and_then(|bundle| bundle.slots.get(identity));
         if slot.is_some_and(|slot| slot.is_scaled == Some(true)) || self.is_scaled_by_a_bundle(identity) {
             pointers.insert(REPLICAS);
+            // Giving the field up before the autoscaler has written it would reset it to one.
+            if let (Some(count), Some(Json::Object(spec))) = (object.pointer(REPLICAS), manifest.get_mut("spec"))
+                && (live.owns_replicas || slot.is_some_and(|slot| slot.tracked.former.is_some()))
+            {
+                spec.insert("replicas".into(), count.clone());
+            }
         }
         if pointers.is_empty() {
             return Some(manifest);
@@ -361,7 +376,7 @@ impl Agent {
     /// Applies a manifest.
     pub(super) fn send(&mut self, name: &str, identity: &Identity, manifest: Json, why: Why) {
         let now = self.now.mono_millis;
-        if !matches!(self.ledger.entries.get(name), Some(Entry::Run(_))) {
+        if !self.may_apply(name) {
             return;
         }
         let Some(bundle) = self.bundles.get_mut(name) else { return };
@@ -388,6 +403,29 @@ impl Agent {
             slot.is_sent = true;
             slot.is_looked_at = false;
         }
+    }
+
+    /// Whether a bundle is assigned, or is running its delete hooks.
+    pub(super) fn may_apply(&self, name: &str) -> bool {
+        match self.ledger.entries.get(name) {
+            Some(Entry::Run(_)) => true,
+            Some(Entry::Remove(_)) => self.bundles.get(name).is_some_and(|bundle| bundle.delete_phase().is_some()),
+            None => false,
+        }
+    }
+
+    /// The `managedFields` with which the next apply removes leftover fields, and added ones under `drift: strict`.
+    fn claim_unwanted_fields(&mut self, draft: &Draft, live: &Live) -> Option<Json> {
+        let (name, identity, object) = (&draft.bundle, &draft.identity, live.object.as_ref()?);
+        let slot = self.slot_mut(name, identity)?;
+        let removes_added = slot.is_strict() && draft.then != Then::Rehearse && slot.contest.is_none();
+        let mut paths: Vec<_> = slot.manual_fields().filter(|_| removes_added).cloned().collect();
+        if let Some(message) = slot.rejection.message.take() {
+            paths.extend(crate::leftover::find(&message, &self.marked_manifest(name, identity)?, object));
+        }
+        let claimed = managed::claimed(object, &names::field_manager(name), &paths)?;
+        self.slot_mut(name, identity)?.has_claimed_fields = true;
+        Some(claimed)
     }
 }
 

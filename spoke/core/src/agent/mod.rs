@@ -18,6 +18,7 @@ mod ask;
 mod bundle;
 mod classes;
 mod contest;
+mod delete_hooks;
 mod dependents;
 mod done;
 mod draft;

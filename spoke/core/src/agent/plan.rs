@@ -24,7 +24,7 @@ impl Agent {
         self.settle_claims();
     }
 
-    fn plan(&mut self, name: &str) {
+    pub(super) fn plan(&mut self, name: &str) {
         if self.is_to_be_planned(name) {
             self.forget_heirs();
             self.make_plan(name);
@@ -54,8 +54,14 @@ impl Agent {
             bundle.unsaved(self.now.mono_millis);
         }
         let namespace = settings.namespace.as_deref();
-        let planned = target::bind_all(content, &assignment.variables, &self.scopes)
-            .and_then(|bound| target::wanted(&bound, namespace, &self.scopes).map(|wanted| (bound, wanted)));
+        let planned = target::bind_all(content, &assignment.variables, &self.scopes).and_then(|mut bound| {
+            bundle.choose_hook_run(content, &bound, self.now.mono_millis);
+            bundle.hooks.run.iter().for_each(|run| run.annotate(&mut bound));
+            let mut wanted = target::wanted(&bound, namespace, &self.scopes)?;
+            wanted.apply_settings(settings, &bound);
+            bundle.hooks.run.iter().for_each(|run| run.schedule(&mut wanted, &bound));
+            Ok((bound, wanted))
+        });
         match planned {
             Err(problems) => bundle.plan = Plan::Failed(problems, target::Mentioned::of(content)),
             Ok((bound, wanted)) => {
@@ -76,7 +82,7 @@ impl Agent {
     }
 
     /// Works out the digest of what is wanted, marks included.
-    fn set_bounds(&mut self, name: &str, identities: &[Identity]) {
+    pub(super) fn set_bounds(&mut self, name: &str, identities: &[Identity]) {
         for identity in identities {
             let marks = self.marks(name, identity);
             let left_alone = self.left_alone(name, identity);
@@ -98,6 +104,8 @@ impl Agent {
                 slot.is_rehearsed = false;
                 slot.is_left = false;
                 slot.is_answered = false;
+                slot.endpoint_wait_since = None;
+                slot.rejection = Default::default();
                 slot.corrected.clear();
                 slot.contest = None;
                 self.dirty.insert(name.to_owned());
@@ -205,6 +213,9 @@ impl Agent {
             };
             let content = self.contents.get(name)?;
             ready.bound = target::bind_all(content, &assignment.variables, &self.scopes).ok();
+            if let Some((run, bound)) = bundle.hooks.run.as_ref().zip(ready.bound.as_mut()) {
+                run.annotate(bound);
+            }
         }
         ready.bound.as_ref()?.get(index).cloned()
     }
@@ -220,7 +231,7 @@ impl Agent {
 }
 
 /// Takes over what a bundle wants into its slots.
-fn want(bundle: &mut Bundle, wanted: Wanted, bound: Vec<Json>, now: u64) {
+pub(super) fn want(bundle: &mut Bundle, wanted: Wanted, bound: Vec<Json>, now: u64) {
     let mut order: Vec<Identity> = wanted.targets.keys().cloned().collect();
     let stages: BTreeMap<&Identity, _> =
         wanted.targets.iter().map(|(identity, target)| (identity, target.stage)).collect();

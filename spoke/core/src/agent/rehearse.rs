@@ -241,6 +241,10 @@ impl Agent {
             self.told_whether_anew(name, identity, refused, outcome);
             return;
         }
+        if !is_anew && slot.exists() && matches!(&outcome, Outcome::Failed(failure) if slot.rejection.retry(failure)) {
+            self.dirty.insert(name.clone());
+            return;
+        }
         let attempts = slot.trouble.as_ref().map_or(0, |trouble| trouble.attempts);
         let may_be_made_anew =
             !is_anew && slot.tracked.uid.is_some() && slot.wishes().replacing(&identity.kind) != Replace::Never;

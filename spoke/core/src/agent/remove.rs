@@ -24,17 +24,20 @@ use crate::prune::{self, Others, Request, Verdict, Warrant};
 impl Agent {
     /// Takes a whole bundle away.
     pub(super) fn advance_removal(&mut self, name: &str, permit: &Permit) {
+        self.cancel_delete_hooks_if_kept(name, permit);
         let Some(bundle) = self.bundles.get_mut(name) else {
             return;
         };
-        bundle.plan = Plan::None;
         bundle.problems.clear();
         bundle.may_remove = false;
         bundle.is_pruning = !bundle.slots.is_empty();
         let mut is_changed = false;
-        for slot in bundle.slots.values_mut() {
-            is_changed |= slot.target.take().is_some();
-            slot.recreate = false;
+        if bundle.delete_phase().is_none() {
+            bundle.plan = Plan::None;
+            for slot in bundle.slots.values_mut() {
+                is_changed |= slot.target.take().is_some();
+                slot.recreate = false;
+            }
         }
         if is_changed {
             let shared = bundle.slots.keys().filter(|identity| identity.kind.is_shared());
@@ -46,7 +49,7 @@ impl Agent {
             if let Some(bundle) = self.bundles.get_mut(name) {
                 bundle.problems.push(waits);
             }
-        } else {
+        } else if self.run_delete_hooks(name, permit) {
             let steps = self.decide_removal(name, permit, Which::All);
             self.perform(name, steps);
         }
@@ -325,9 +328,10 @@ impl Agent {
     ) -> Option<Verdict> {
         let bundle = self.bundles.get(name)?;
         let slot = bundle.slots.get(identity)?;
+        let has_targets = self.may_apply(name);
         let warrant = match self.ledger.entries.get(name)? {
-            Entry::Run(_) if slot.is_to_be_made_anew() => Warrant::Recreate,
-            Entry::Run(_) if slot.is_to_be_cleaned() => Warrant::Finished,
+            _ if has_targets && slot.is_to_be_made_anew() => Warrant::Recreate,
+            _ if has_targets && slot.is_to_be_cleaned() => Warrant::Finished,
             // Between the question and the answer a change may have come.
             _ if !bundle.may_remove => return None,
             Entry::Run(assignment) => Warrant::Complete { is_named: slot.target.is_some(), permit: &assignment.permit },

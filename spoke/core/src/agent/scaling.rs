@@ -45,7 +45,7 @@ impl Agent {
     /// Whether something may scale an object that nobody has looked for.
     pub(super) fn may_be_scaled(&self, name: &str, identity: &Identity, live: &Live) -> bool {
         let slot = self.bundles.get(name).and_then(|bundle| bundle.slots.get(identity));
-        let is_open = live.scaled && slot.is_some_and(|slot| slot.is_scaled.is_none());
+        let is_open = slot.is_some_and(|slot| (live.scaled || slot.drops_replicas()) && slot.is_scaled.is_none());
         is_open && !self.is_scaled_by_a_bundle(identity)
     }
 

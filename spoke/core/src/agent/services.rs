@@ -13,10 +13,13 @@ use crate::port::{Kind, Op, Outcome};
 impl Agent {
     /// Asks whether the services that an object calls have endpoints, one after the other.
     pub(super) fn ask_services(&mut self, name: &str, identity: &Identity, place: usize) -> bool {
+        let now = self.now.mono_millis;
         let Some(slot) = self.slot_mut(name, identity) else {
             return true;
         };
-        let service = slot.target.as_ref().and_then(|target| target.calls.get(place).cloned());
+        let waited = now.saturating_sub(*slot.endpoint_wait_since.get_or_insert(now));
+        let waiting = slot.target.as_ref().filter(|target| waited < target.endpoint_wait_millis);
+        let service = waiting.and_then(|target| target.calls.get(place).cloned());
         let Some((namespace, service)) = service else {
             slot.is_answered = true;
             slot.trouble = None;

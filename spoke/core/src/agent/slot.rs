@@ -8,7 +8,10 @@ use super::classes::Class;
 use super::contest::{Contest, Correction};
 use crate::diff::{self, Seen, Sight, Verdict, Why};
 use crate::inventory::Tracked;
+use crate::leftover::Rejection;
+use crate::manual_fields;
 use crate::order::Stage;
+use crate::port::FieldPath;
 use crate::target::Target;
 
 /// One object of a bundle's inventory, with what is wanted and known of it.
@@ -59,6 +62,10 @@ pub(super) struct Slot {
     pub(super) class: Class,
     /// Whether the services that it calls were seen to answer.
     pub(super) is_answered: bool,
+    pub(super) endpoint_wait_since: Option<u64>,
+    pub(super) rejection: Rejection,
+    /// Fields were claimed so that the next apply removes them.
+    pub(super) has_claimed_fields: bool,
     /// When it was put right lately.
     pub(super) corrected: Vec<Correction>,
     /// Who changed it, while it is drifted, and what is being put right.
@@ -112,6 +119,7 @@ impl Slot {
             || self.is_kept_as_made()
             || self.is_finished_as_wanted()
             || self.is_overruled()
+            || self.is_idle_hook() && self.sight == Sight::Absent
     }
 
     /// Whether it came to its end as it is wanted and is gone, whatever marks it bore.
@@ -225,7 +233,7 @@ impl Slot {
 
     /// Whether it is to be deleted to be made anew.
     pub(super) fn is_to_be_made_anew(&self) -> bool {
-        self.recreate && self.target.is_some()
+        self.recreate && self.target.is_some() || self.is_stale_hook()
     }
 
     pub(super) fn verdict(&self) -> Verdict {
@@ -239,19 +247,47 @@ impl Slot {
             Verdict::Apply(Why::Content | Why::Drifted) if self.is_kept_as_made() || self.is_overruled() => {
                 Verdict::Settled
             }
+            Verdict::Apply(_) if self.is_idle_hook() && self.sight == Sight::Absent => Verdict::Settled,
+            Verdict::Settled if self.is_strict() && self.manual_fields().next().is_some() => {
+                Verdict::Apply(Why::Drifted)
+            }
             verdict => verdict,
         }
     }
 
     /// Whether somebody changed or removed the object and it was not put right.
     pub(super) fn is_drifted(&self) -> bool {
-        matches!(self.judged(false), Verdict::Apply(Why::Drifted | Why::Missing))
+        matches!(self.judged(false), Verdict::Apply(Why::Drifted | Why::Missing)) || self.has_manual_fields()
+    }
+
+    pub(super) fn is_strict(&self) -> bool {
+        self.target.as_ref().is_some_and(|target| target.is_strict)
+    }
+
+    /// Fields that people set with kubectl and the bundle neither sets nor ignores.
+    pub(super) fn manual_fields(&self) -> impl Iterator<Item = &FieldPath> {
+        let (fields, ignored) = match (&self.sight, &self.target) {
+            (Sight::Live(seen), Some(target)) if !target.wishes.create_only => (&*seen.manual_fields, &*target.ignored),
+            _ => (&[][..], &[][..]),
+        };
+        fields.iter().filter(|path| !ignored.iter().any(|pointer| manual_fields::is_covered(path, pointer)))
+    }
+
+    /// Whether added fields are its only drift.
+    pub(super) fn has_manual_fields(&self) -> bool {
+        self.manual_fields().next().is_some() && self.contest.is_none() && self.judged(false) == Verdict::Settled
+    }
+
+    /// Whether the next apply would give up `spec.replicas`, which resets it to one.
+    pub(super) fn drops_replicas(&self) -> bool {
+        let is_owned = matches!(&self.sight, Sight::Live(seen) if seen.owns_replicas);
+        is_owned && self.target.as_ref().is_some_and(|target| !target.sets_replicas)
     }
 
     /// The health that it shows, whatever was applied.
     pub(super) fn health(&self) -> (Health, &str) {
         match &self.sight {
-            _ if self.is_left => (Health::Healthy, ""),
+            _ if self.is_left || self.is_idle_hook() => (Health::Healthy, ""),
             Sight::Unknown => (Health::Unknown, "was not seen since the spoke started"),
             Sight::Foreign => (Health::Degraded, ""),
             Sight::Live(_) if self.awaits_status() => {

@@ -34,10 +34,27 @@ pub(super) struct Adoption {
 }
 
 impl Agent {
+    /// The namespace and name of the Helm release that a bundle takes over.
+    fn helm_release(&self, name: &str) -> Option<(&str, &str)> {
+        let settings = &self.contents.get(name)?.variant().settings;
+        Some((settings.namespace.as_deref().unwrap_or("default"), settings.helm_release.as_deref()?))
+    }
+
+    /// Objects of a Helm release that is taken over are always adopted. Helm does not annotate its hooks and CRDs with the release.
+    pub(super) fn adopt_policy(&self, name: &str, live: &Live) -> Option<Adopt> {
+        let is_of_release =
+            self.helm_release(name).zip(live.object.as_deref()).is_some_and(|((namespace, release), object)| {
+                claim::claims(object).iter().any(|claim| claim.is_of_helm_release(namespace, release))
+                    || proto_model::object::annotation(object, proto_model::hook::HELM_HOOK).is_some()
+                    || crate::order::is_definition(&live.identity.kind)
+            });
+        if is_of_release { Some(Adopt::Always) } else { Some(self.contents.get(name)?.variant().settings.adopt) }
+    }
+
     /// What becomes of an object that is not ours: whether it is left, taken over, or asked about. Where not, it is
     /// said why.
     pub(super) fn meet(&mut self, name: &str, identity: &Identity, live: &Live, ownership: &Ownership) {
-        let adopt = self.contents.get(name).map(|content| content.variant().settings.adopt);
+        let adopt = self.adopt_policy(name, live);
         let slot = self.bundles.get(name).and_then(|bundle| bundle.slots.get(identity));
         let is_made_once = slot.is_some_and(|slot| slot.wishes().create_only);
         if self.is_late(name, identity, &live.uid) {
@@ -54,7 +71,10 @@ impl Agent {
                 }
             }
             Ownership::Unmarked if adopt != Some(Adopt::Never) && !live.deleting && live.object.is_some() => {
-                let claims = live.object.as_deref().map(claim::claims).unwrap_or_default();
+                let mut claims = live.object.as_deref().map(claim::claims).unwrap_or_default();
+                if let Some((namespace, release)) = self.helm_release(name) {
+                    claims.retain(|claim| !claim.is_of_helm_release(namespace, release));
+                }
                 let adoption = Adoption {
                     bundle: name.to_owned(),
                     identity: identity.clone(),
@@ -166,7 +186,8 @@ impl Agent {
         for (other, bundle) in &mut self.bundles {
             let slot = bundle.slots.get_mut(identity).filter(|slot| other != name && slot.target.is_none());
             if let Some(slot) = slot {
-                slot.look = true;
+                // A GET that is in flight may still show the former owner.
+                (slot.look, slot.is_overtaken) = (true, slot.is_busy);
                 slot.trouble = None;
                 self.dirty.insert(other.clone());
             }
@@ -203,7 +224,7 @@ impl Agent {
             Op::List { kind: claim.kind, namespace: claim.namespace, name: claim.name, labels: claim.labels }
         } else {
             adoption.asked = None;
-            if self.contents.get(&name).is_some_and(|content| content.variant().settings.adopt == Adopt::Always) {
+            if self.adopt_policy(&name, &adoption.live) == Some(Adopt::Always) {
                 self.inherit_object(&name, &identity, &adoption.live, Former::People);
                 return;
             }
@@ -235,9 +256,10 @@ impl Agent {
         }
         match (&adoption.asked, outcome) {
             (Some(owner), Outcome::Listed(found)) if !found.is_empty() => {
+                let hint = if owner.starts_with("Helm release") { ", or set `takeOverHelmRelease`" } else { "" };
                 let message = format!(
                     "{NOT_OWNED}: {identity} belongs to {owner}, which is still there; remove that without its \
-                     objects, and it is taken over"
+                     objects{hint}, and it is taken over"
                 );
                 self.stand_back(&name, &identity, message);
             }
@@ -245,8 +267,14 @@ impl Agent {
             (Some(owner), other) => {
                 let failure = failure_of(other);
                 if failure.reason == Reason::NoSuchKind {
-                    self.adopt(adoption);
-                    return;
+                    if self.adopt_policy(&name, &adoption.live) == Some(Adopt::Always) {
+                        return self.adopt(adoption);
+                    }
+                    let message = format!(
+                        "{NOT_OWNED}: {identity} is tracked by {owner}, which may run in another cluster; remove it there \
+                         without deleting its objects, then set `adopt: always`"
+                    );
+                    return self.stand_back(&name, &identity, message);
                 }
                 let message = format!(
                     "{NOT_OWNED}: {identity} has the mark of {owner}, and whether that is still there can't be \

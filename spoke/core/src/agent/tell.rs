@@ -123,7 +123,20 @@ impl Agent {
             });
         }
         problems.extend(removal_problems(bundle));
-        report::summarize(&objects, Circumstances { problems, is_unplanned, is_pruning: bundle.is_pruning })
+        let is_pruning = bundle.is_pruning || bundle.has_pending_hook_phase();
+        let mut summary = report::summarize(&objects, Circumstances { problems, is_unplanned, is_pruning });
+        for (identity, slot) in bundle.targets().filter(|(_, slot)| slot.has_manual_fields()) {
+            if summary.problems.len() < limits::PROBLEMS_PER_REPORT_MAX {
+                summary.problems.push(report::problem(
+                    identity,
+                    false,
+                    &crate::manual_fields::describe(slot.manual_fields()),
+                ));
+            } else {
+                summary.problems_more += 1;
+            }
+        }
+        summary
     }
 
     fn summary_of_removal(&self, bundle: &Bundle) -> Summary {

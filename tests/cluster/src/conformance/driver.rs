@@ -10,7 +10,7 @@ use proto_model::assign::{Assignment, Entry, RULES};
 use proto_model::delta::{BodyPart, Delta, ToHub, ToSpoke, VariantPart};
 use proto_model::{Fence, GroupKind, Object, Permit, Report, Settings, Variables, Variant};
 use serde_json::Value as Json;
-use spoke_core::port::{Cluster, Observation, marked};
+use spoke_core::port::{Cluster, Observation, Op, marked};
 use spoke_core::{Agent, Effect, Event, Now, ledger};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -40,6 +40,7 @@ pub struct Driver {
     asks: u64,
     entries: BTreeMap<String, Entry>,
     fence: Fence,
+    writes: Vec<String>,
 }
 
 impl Driver {
@@ -60,12 +61,19 @@ impl Driver {
             since: BTreeMap::new(),
             answer: None,
             asks: 0,
+            writes: Vec::new(),
             entries: BTreeMap::new(),
             // One spoke's marks say nothing to another of the same cluster.
             fence: Fence { hub_id: world.namespace.clone(), epoch: 1, incarnation: 1, generation: 0 },
         };
         driver.begin();
         driver
+    }
+
+    /// The applies (`+name`) and deletions (`-name`) since the last call, in order and without immediate retries.
+    pub fn writes(&mut self) -> String {
+        self.writes.dedup();
+        std::mem::take(&mut self.writes).join(" ")
     }
 
     fn begin(&mut self) {
@@ -215,6 +223,10 @@ impl Driver {
         while let Ok(event) = tokio::time::timeout_at(until, self.told.recv()).await {
             self.step(event.unwrap());
         }
+        // Otherwise a request that failed once would never be retried.
+        if self.wake.is_some_and(|at| at <= self.now().mono_millis) {
+            self.step(Event::Tick);
+        }
     }
 
     fn now(&self) -> Now {
@@ -252,6 +264,13 @@ impl Driver {
                 drop(tell.send(Event::Stored { token, result: Ok(()) }));
             }
             Effect::Execute { id, op } => {
+                match &op {
+                    Op::Apply { manifest, dry_run: false, .. } => {
+                        self.writes.push(format!("+{}", manifest["metadata"]["name"].as_str().unwrap()));
+                    }
+                    Op::Delete { identity, .. } => self.writes.push(format!("-{}", identity.name)),
+                    _ => {}
+                }
                 tokio::spawn(async move {
                     let outcome = cluster.execute(op).await;
                     drop(tell.send(Event::Done { id, outcome }));

@@ -10,7 +10,9 @@
 
 pub mod apply;
 pub mod contents;
+pub mod day_two;
 pub mod driver;
+pub mod helm_hooks;
 pub mod lifecycle;
 pub mod lists;
 pub mod manifests;
@@ -111,6 +113,16 @@ macro_rules! conformance_cases {
             wishes: what_scales_a_workload_counts_its_replicas
             wishes: a_webhook_waits_for_what_it_calls
             spoke: a_correction_is_said_where_people_look
+            helm_hooks: hooks_run_in_the_phase_of_an_install_or_upgrade
+            helm_hooks: a_hook_s_service_account_is_recreated_for_each_run
+            helm_hooks: delete_hooks_run_around_a_removal
+            helm_hooks: delete_hooks_do_not_run_for_an_orphaned_bundle
+            helm_hooks: a_renamed_bundle_runs_neither_delete_nor_install_hooks
+            helm_hooks: a_helm_release_is_taken_over_as_an_upgrade
+            day_two: a_generated_password_that_is_in_use_is_kept
+            day_two: flux_s_prune_label_on_a_live_object_keeps_it
+            day_two: objects_of_a_central_argo_cd_need_adopt_always
+            day_two: a_webhook_waits_only_for_a_limited_time
             workloads: a_deployment_becomes_available
             workloads: a_stateful_set_becomes_ready
             workloads: a_daemon_set_becomes_ready

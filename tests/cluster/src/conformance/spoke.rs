@@ -233,7 +233,10 @@ pub async fn a_correction_is_said_where_people_look(world: &World) {
     world.edit(&identity, json!({"data": {"key": "theirs"}})).await;
     put_right(&mut driver, world, &identity, "/data/key", "ours").await;
     let uid = world.get(&identity).await.unwrap().uid;
+    let driver = tokio::sync::Mutex::new(driver);
     let message = eventually("an Event tells of it", || async {
+        // The spoke records the Event when it has processed the response to its apply.
+        driver.lock().await.work(20).await;
         let events = world.events(&world.namespace).await;
         let is_it = |event: &&Json| event["reason"] == "DriftCorrected" && event["involvedObject"]["uid"] == *uid;
         events.iter().find(is_it).map(|event| event["message"].as_str().unwrap().to_owned())

@@ -211,7 +211,7 @@ pub async fn a_webhook_waits_for_what_it_calls(world: &World) {
         "metadata": {"name": name},
         "webhooks": [{"name": name, "admissionReviewVersions": ["v1"], "sideEffects": "None", "failurePolicy": "Fail",
             "clientConfig": {"service": {"namespace": world.namespace, "name": "hook"}},
-            "rules": [{"apiGroups": ["nothing.example.com"], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["nothings"]}]}],
+            "rules": [{"apiGroups": ["nothing.k8s.io"], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["nothings"]}]}],
     });
     driver.assign(Settings::default(), &[config(world, "a", "1"), webhook]);
     driver.until_words(&format!("waits for an endpoint of Service {}/hook", world.namespace)).await;

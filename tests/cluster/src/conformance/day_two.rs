@@ -1,0 +1,162 @@
+//! Changes to objects that are already deployed, by Git and by people.
+
+use proto_model::variant::{Adopt, Drift};
+use proto_model::{Identity, Settings, limits};
+use serde_json::{Value as Json, json};
+
+use super::World;
+use super::driver::Driver;
+use super::spoke::{FINE, plain};
+
+async fn deploy(driver: &mut Driver, manifests: &[Json]) {
+    driver.assign(Settings::default(), manifests);
+    driver.until_words(FINE).await;
+}
+
+/// Lets the spoke work until an object is as wanted.
+async fn until_object(driver: &mut Driver, world: &World, identity: &Identity, is_wanted: impl Fn(&Json) -> bool) {
+    let deadline = std::time::Instant::now() + tests_tools::fleet::WAIT;
+    while !is_wanted(&world.object(identity).await) {
+        assert!(std::time::Instant::now() < deadline, "{}", driver.until_words("").await);
+        driver.work(100).await;
+    }
+}
+
+async fn patch_web(world: &World, patch: Json) {
+    let patch = json!({"spec": {"template": {"spec": {"containers": [patch]}}}}).to_string();
+    world.kubectl(&["patch", "deployment", "web", "-n", &world.namespace, "-p", &patch]).await;
+}
+
+pub async fn replicas_survive_the_move_to_an_autoscaler(world: &World) {
+    let mut driver = Driver::new(world).await;
+    let names = ["in-git", "by-hand"];
+    let mut workloads = names.map(|name| plain(world.deployment(name, json!({}))));
+    workloads.iter_mut().for_each(|workload| workload["spec"]["replicas"] = 6.into());
+    deploy(&mut driver, &workloads).await;
+    let [in_git, by_hand] = names.map(|name| {
+        let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": name});
+        let spec = json!({"spec": {"scaleTargetRef": target, "minReplicas": 6, "maxReplicas": 9}});
+        plain(world.manifest("autoscaling/v2", "HorizontalPodAutoscaler", name, spec))
+    });
+    world.create(&by_hand).await;
+    workloads.iter_mut().for_each(|workload| drop(workload["spec"].as_object_mut().unwrap().remove("replicas")));
+    driver.assign(Settings::default(), &[&workloads[..], &[in_git]].concat());
+    driver.until_words("Applied").await;
+    for name in names {
+        let live = world.object(&world.identity("apps", "Deployment", name)).await;
+        assert_eq!((&live["spec"]["replicas"], &live["metadata"]["generation"]), (&json!(6), &json!(1)), "{name}");
+    }
+}
+
+pub async fn a_port_that_was_renumbered_by_hand_is_corrected(world: &World) {
+    let mut driver = Driver::new(world).await;
+    let identity = world.identity("", "Service", "web");
+    deploy(&mut driver, &[plain(world.service("web", json!([{"name": "http", "port": 80}])))]).await;
+    world
+        .edit(&identity, json!({"spec": {"ports": [{"name": "http", "port": 81}, {"name": "debug", "port": 9}]}}))
+        .await;
+    let ports = |service: &Json| {
+        let mut ports: Vec<_> =
+            service["spec"]["ports"].as_array().unwrap().iter().flat_map(|one| one["port"].as_u64()).collect();
+        ports.sort_unstable();
+        ports
+    };
+    until_object(&mut driver, world, &identity, |service| ports(service) == [9, 80]).await;
+}
+
+pub async fn fields_that_exclude_the_wanted_ones_are_removed(world: &World) {
+    let mut driver = Driver::new(world).await;
+    let identity = world.identity("apps", "Deployment", "web");
+    let from = json!({"fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.name"}});
+    let container = json!({"env": [{"name": "POD", "valueFrom": from}], "livenessProbe": {"tcpSocket": {"port": 80}}});
+    let mut web = plain(world.deployment("web", container));
+    deploy(&mut driver, &[web.clone()]).await;
+
+    web["spec"]["strategy"] = json!({"type": "Recreate"});
+    deploy(&mut driver, &[web]).await;
+    assert_eq!(world.object(&identity).await["spec"]["strategy"], json!({"type": "Recreate"}));
+
+    let (env, probe) = (
+        json!({"name": "POD", "value": "x", "valueFrom": null}),
+        json!({"tcpSocket": null, "exec": {"command": ["true"]}}),
+    );
+    patch_web(world, json!({"name": "main", "env": [env], "livenessProbe": probe})).await;
+    until_object(&mut driver, world, &identity, |web| {
+        let container = &web["spec"]["template"]["spec"]["containers"][0];
+        container["env"][0]["valueFrom"] == from && container["livenessProbe"]["tcpSocket"]["port"] == 80
+    })
+    .await;
+}
+
+pub async fn added_fields_are_drift_and_strict_removes_them(world: &World) {
+    let mut driver = Driver::new(world).await;
+    let (settings, web) = (world.config_map_id("settings"), world.identity("apps", "Deployment", "web"));
+    let manifests = [plain(world.config_map("settings", json!({"a": "1"}))), plain(world.deployment("web", json!({})))];
+    deploy(&mut driver, &manifests).await;
+    world.kubectl(&["rollout", "restart", "deployment/web", "-n", &world.namespace]).await;
+    world.edit(&settings, json!({"data": {"debug": "true"}})).await;
+    patch_web(world, json!({"name": "main", "command": ["sleep"]})).await;
+    driver.until_words("/data/debug").await;
+    assert!(!driver.until_words("/containers/*/command").await.contains("restartedAt"));
+    driver.until("drift is reported", |report| report.drifted.then_some(())).await;
+    assert_eq!(world.object(&settings).await["data"]["debug"], "true");
+
+    driver.assign(Settings { drift: Drift::Strict, ..Settings::default() }, &manifests);
+    until_object(&mut driver, world, &settings, |settings| settings["data"] == json!({"a": "1"})).await;
+    until_object(&mut driver, world, &web, |web| web["spec"]["template"]["spec"]["containers"][0]["command"].is_null())
+        .await;
+    driver.until("no drift is left", |report| (!report.drifted).then_some(())).await;
+    let template = &world.object(&web).await["spec"]["template"];
+    assert!(template["metadata"]["annotations"]["kubectl.kubernetes.io/restartedAt"].is_string());
+}
+
+pub async fn a_generated_password_that_is_in_use_is_kept(world: &World) {
+    let mut driver = Driver::new(world).await;
+    for data in
+        [json!({"password": "b2xk", "user": "b2xk"}), json!({"password": "bmV3", "user": "bmV3", "token": "bmV3"})]
+    {
+        let mut secret = plain(world.manifest("v1", "Secret", "login", json!({"data": data})));
+        secret["metadata"]["annotations"] = json!({"drover.dev/keep-data": "password,token"});
+        deploy(&mut driver, &[secret]).await;
+    }
+    let secret = world.object(&world.identity("", "Secret", "login")).await;
+    assert_eq!(secret["data"], json!({"password": "b2xk", "user": "bmV3", "token": "bmV3"}));
+}
+
+pub async fn flux_s_prune_label_on_a_live_object_keeps_it(world: &World) {
+    let mut driver = Driver::new(world).await;
+    let [kept, other] = ["kept", "other"].map(|name| plain(world.config_map(name, json!({"a": "1"}))));
+    deploy(&mut driver, &[kept, other.clone()]).await;
+    let label = json!({"metadata": {"labels": {"kustomize.toolkit.fluxcd.io/prune": "disabled"}}});
+    world.edit(&world.config_map_id("kept"), label).await;
+    deploy(&mut driver, &[other]).await;
+    assert!(world.get(&world.config_map_id("kept")).await.is_some());
+}
+
+pub async fn objects_of_a_central_argo_cd_need_adopt_always(world: &World) {
+    let manifests = [plain(world.config_map("tracked", json!({"a": "1"})))];
+    let mut live = manifests[0].clone();
+    live["metadata"]["annotations"] = json!({"argocd.argoproj.io/tracking-id": "shop:/ConfigMap:shop/tracked"});
+    world.create(&live).await;
+    let mut driver = Driver::new(world).await;
+    driver.assign(Settings::default(), &manifests);
+    driver.until_words("Argo CD application shop, which may run in another cluster").await;
+    driver.assign(Settings { adopt: Adopt::Always, ..Settings::default() }, &manifests);
+    driver.until_words(FINE).await;
+}
+
+pub async fn a_webhook_waits_only_for_a_limited_time(world: &World) {
+    let name = format!("{}.example.com", world.namespace);
+    let rule = json!({"apiGroups": [name], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["things"]});
+    let configuration = json!({
+        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
+        "metadata": {"name": name},
+        "webhooks": [{"name": name, "admissionReviewVersions": ["v1"], "sideEffects": "None", "rules": [rule],
+            "clientConfig": {"service": {"namespace": world.namespace, "name": "operator"}}}],
+    });
+    let mut driver = Driver::new(world).await;
+    driver.assign(Settings::default(), &[configuration]);
+    driver.until_words("waits for an endpoint").await;
+    driver.skip(limits::CUSTOM_WEBHOOK_WAIT_MILLIS);
+    driver.until_words(FINE).await;
+}
