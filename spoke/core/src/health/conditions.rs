@@ -5,11 +5,6 @@ use serde_json::Value as Json;
 
 use super::{Assessment, text};
 
-// Where one of these is there, it says whether a custom resource is as it should be; the first wins.
-const GOOD: [&str; 6] = ["Ready", "Available", "Healthy", "Succeeded", "Established", "Complete"];
-// Words for "going on for good": nothing will change without help.
-const STUCK: [&str; 2] = ["Stalled", "Failed"];
-
 /// One condition.
 pub(super) struct Condition<'a> {
     pub(super) name: &'a str,
@@ -18,6 +13,8 @@ pub(super) struct Condition<'a> {
     message: &'a str,
     /// How bad it is that it is not True, where the condition says so.
     pub(super) severity: &'a str,
+    /// `lastTransitionTime`. Kubernetes writes it in UTC, so it sorts as text.
+    pub(super) changed_at: &'a str,
     /// Whether it names the generation that it is about.
     pub(super) is_dated: bool,
     /// Whether it is about the current generation, as far as it says.
@@ -105,25 +102,6 @@ impl<'a> Conditions<'a> {
             None => Assessment::healthy(),
         }
     }
-
-    /// What the conditions of a kind say that is not known here.
-    pub(super) fn generic(&self) -> Assessment {
-        if !self.has_status {
-            return Assessment { lacks_status: true, ..Assessment::healthy() };
-        }
-        for name in STUCK {
-            if let Some(condition) = self.when_true(name) {
-                return Assessment::degraded(condition.say());
-            }
-        }
-        if let Some(condition) = self.when_true("Reconciling") {
-            return Assessment::progressing(condition.say());
-        }
-        match GOOD.into_iter().find(|name| self.get(name).is_some()) {
-            Some(name) => self.must_be_true(name),
-            None => Assessment::healthy(),
-        }
-    }
 }
 
 fn read<'a>(object: &'a Json, conditions: Option<&'a Json>) -> Vec<Condition<'a>> {
@@ -137,6 +115,7 @@ fn read<'a>(object: &'a Json, conditions: Option<&'a Json>) -> Vec<Condition<'a>
             reason: text(item, "/reason"),
             message: text(item, "/message"),
             severity: text(item, "/severity"),
+            changed_at: text(item, "/lastTransitionTime"),
             is_dated: observed.is_some(),
             is_current: observed.zip(generation).is_none_or(|(observed, generation)| observed >= generation),
         }

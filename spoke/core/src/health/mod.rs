@@ -5,19 +5,22 @@
 //! zero is Healthy.
 //!
 //! Checks that people write ([`Checks`]) come first: where one selects an object, it decides. Then come the kinds of
-//! Kubernetes, then those that people install ([`library`]), and conditions that many kinds share.
+//! Kubernetes, then those that people install ([`library`]), and common status conventions ([`generic`]).
 
 mod checks;
 mod conditions;
+mod generic;
 mod library;
 mod workload;
 
-use proto_model::{GroupKind, Health};
+use proto_model::{GroupKind, Health, object};
 use serde_json::Value as Json;
 
 use crate::port::Depth;
 pub use checks::Checks;
 use conditions::Conditions;
+
+const HOOK_EVENTS_ANNOTATION: &str = "drover.dev/hook-events";
 
 /// How one object is doing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +29,7 @@ pub struct Assessment {
     pub health: Health,
     /// Why it is not Healthy, naming the condition; empty where it is.
     pub message: String,
-    /// Of a Job that has come to its end and may vanish: whether it succeeded.
+    /// Of a Job or hook Pod that has come to its end and may vanish: whether it succeeded.
     pub finished: Option<bool>,
     /// Whether nothing is known because no controller has written a status, where one may be
     /// expected: the object counts as Healthy unless its kind has a status subresource.
@@ -123,10 +126,9 @@ pub fn is_built_in(group: &str) -> bool {
 /// about an older generation.
 #[must_use]
 pub fn assess(kind: &GroupKind, object: &Json, checks: &Checks) -> Assessment {
-    let is_job = kind.group == "batch" && kind.kind == "Job";
     if object.pointer("/metadata/deletionTimestamp").is_some_and(|at| !at.is_null()) {
         // How it ended is told until the last moment: what cleans it away may be fast.
-        let finished = if is_job { workload::job(object, &Conditions::of(object)).finished } else { None };
+        let finished = outcome(kind, object);
         return Assessment { finished, ..Assessment::progressing("is being deleted") };
     }
     let check = checks.of_object(kind, object);
@@ -139,12 +141,16 @@ pub fn assess(kind: &GroupKind, object: &Json, checks: &Checks) -> Assessment {
     {
         return rule.assess(object, &conditions);
     }
+    // A Pod that has ended may never observe a later generation.
+    if check.is_none() && is_hook_pod(kind, object) {
+        return workload::hook_pod(object, &conditions);
+    }
     if let Some(lag) = generation_lag(object) {
         return lag;
     }
     if let Some(check) = check {
         // However well it did: a Job that came to its end is not run again because it was cleaned away.
-        let finished = if is_job { workload::job(object, &conditions).finished } else { None };
+        let finished = outcome(kind, object);
         return Assessment { finished, ..check.assess(object) };
     }
     match (kind.group.as_str(), kind.kind.as_str()) {
@@ -160,9 +166,47 @@ pub fn assess(kind: &GroupKind, object: &Json, checks: &Checks) -> Assessment {
         ("apiextensions.k8s.io", "CustomResourceDefinition") => definition(&conditions),
         ("apiregistration.k8s.io", "APIService") => conditions.must_be_true("Available"),
         ("policy", "PodDisruptionBudget") => disruption_budget(object, &conditions),
-        ("autoscaling", "HorizontalPodAutoscaler") => conditions.degraded_unless("AbleToScale"),
-        _ => conditions.generic(),
+        ("autoscaling", "HorizontalPodAutoscaler") => autoscaler(object, &conditions),
+        _ => generic::assess(object, &conditions),
     }
+}
+
+fn is_hook_pod(kind: &GroupKind, object: &Json) -> bool {
+    kind.is("", "Pod") && object::annotation(object, HOOK_EVENTS_ANNOTATION).is_some()
+}
+
+/// The value of [`Assessment::finished`].
+fn outcome(kind: &GroupKind, object: &Json) -> Option<bool> {
+    if kind.is("batch", "Job") {
+        workload::job(object, &Conditions::of(object)).finished
+    } else if is_hook_pod(kind, object) {
+        workload::hook_pod(object, &Conditions::of(object)).finished
+    } else {
+        None
+    }
+}
+
+/// `autoscaling/v1` has no conditions field, so the API server returns them in an annotation.
+fn autoscaler(object: &Json, conditions: &Conditions<'_>) -> Assessment {
+    let annotation = object::annotation(object, "autoscaling.alpha.kubernetes.io/conditions");
+    match annotation.and_then(|text| serde_json::from_str::<Json>(text).ok()) {
+        Some(list) if conditions.get("AbleToScale").is_none() => {
+            Conditions::of_part(object, &serde_json::json!({"conditions": list})).degraded_unless("AbleToScale")
+        }
+        _ => conditions.degraded_unless("AbleToScale"),
+    }
+}
+
+/// The first that is Degraded, else the first.
+fn worst(found: impl Iterator<Item = Assessment>) -> Option<Assessment> {
+    let mut first = None;
+    for one in found {
+        if one.health == Health::Degraded {
+            return Some(one);
+        }
+        first = first.or(Some(one));
+    }
+    first
 }
 
 /// A number of the object; `None` where it is missing.

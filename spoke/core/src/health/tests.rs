@@ -367,3 +367,32 @@ fn a_check_that_goes_wrong_says_so_and_is_never_healthy() {
     let loops = (0..4).fold("true".to_owned(), |inner, n| format!("[1,2,3,4,5,6,7,8,9].all(x{n}, {inner})"));
     progressing(&check(&loops, None), "HealthCheck main/c: `healthy`: takes more than 5000 steps");
 }
+
+#[test]
+fn a_hook_pod_runs_to_completion() {
+    let kind = GroupKind::of("v1", "Pod");
+    let checks = Checks::of(&[check_of("v1", "Pod", "true", None)]);
+    let waiting = json!([{"name": "c", "state": {"waiting": {"reason": "ErrImagePull"}}}]);
+    for (status, health, finished) in [
+        (json!({"phase": "Pending", "containerStatuses": waiting}), Health::Progressing, None),
+        (json!({"phase": "Running", "conditions": [condition("Ready", "True", "", "")]}), Health::Progressing, None),
+        (json!({"phase": "Succeeded", "observedGeneration": 2}), Health::Healthy, Some(true)),
+        (json!({"phase": "Failed"}), Health::Degraded, Some(false)),
+    ] {
+        let mut pod = with("v1", "Pod", json!({}), status);
+        assert_eq!(assess(&kind, &pod, &Checks::default()).finished, None, "not a hook");
+        pod["metadata"]["annotations"] = json!({HOOK_EVENTS_ANNOTATION: ""});
+        let found = assess(&kind, &pod, &Checks::default());
+        assert_eq!((found.health, found.finished), (health, finished));
+        assert_eq!(assess(&kind, &pod, &checks).finished, finished, "with a check");
+        pod["metadata"]["deletionTimestamp"] = "2025-01-01T00:00:00Z".into();
+        assert_eq!(assess(&kind, &pod, &Checks::default()).finished, finished, "during deletion");
+    }
+}
+
+#[test]
+fn a_check_overrides_the_general_rules() {
+    let widget = with("example.com/v1", "Widget", json!({}), json!({"phase": "Failed"}));
+    check(widget.clone(), Health::Degraded, "phase is Failed");
+    checked(&[check_of("example.com/v1", "Widget", "true", None)], &widget, Health::Healthy, "");
+}

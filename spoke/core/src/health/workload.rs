@@ -185,3 +185,14 @@ pub(super) fn pod(object: &Json, conditions: &Conditions<'_>) -> Assessment {
         None => conditions.must_be_true("Ready"),
     }
 }
+
+/// A hook Pod runs to completion. It is Degraded only once it has ended, because a Degraded hook may be deleted.
+pub(super) fn hook_pod(object: &Json, conditions: &Conditions<'_>) -> Assessment {
+    let found = pod(object, conditions);
+    match text(object, "/status/phase") {
+        "Succeeded" => Assessment { finished: Some(true), ..found },
+        "Failed" => Assessment { finished: Some(false), ..found },
+        _ if found.message.is_empty() => Assessment::progressing("hook has not finished"),
+        _ => Assessment::progressing(proto_model::report::cut(&format!("hook has not finished: {}", found.message))),
+    }
+}

@@ -46,7 +46,7 @@ fn what_is_there_is_judged_anew_when_its_checks_change() {
     assert_eq!(healthy, None, "never Healthy on what was seen before: {log:?}");
     assert!(log.contains(&"get Widget.example.com shop/w".to_owned()), "{log:?}");
     assert!(!log.iter().any(|line| line.starts_with("apply")), "nothing of it changed: {log:?}");
-    world.set_status("w", json!({"phase": "Starting"}));
+    world.set_status("w", json!({"phase": "Idle"}));
     world.pass(1_000);
     assert_eq!(
         world.words("main/web"),

@@ -207,3 +207,52 @@ pub(super) fn pod_set(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
     let counts = [("current", count(object, "/status/currentPods")), ("ready", count(object, "/status/readyPods"))];
     generation_lag(object).or_else(|| short_of(wanted, "pods", &counts))
 }
+
+/// An OLM Subscription. An installed operator keeps working without its catalog or install plan.
+pub(super) fn olm_subscription(object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
+    let state = text(object, "/status/state");
+    let pending = conditions.when_true("InstallPlanPending");
+    if state == "UpgradeFailed" {
+        return Some(Assessment::degraded("state is UpgradeFailed"));
+    }
+    // Manual approval is how a version is pinned, so that upgrade may wait forever.
+    let is_pinned = pending.is_some_and(|condition| condition.reason == "RequiresApproval")
+        && !text(object, "/status/installedCSV").is_empty();
+    if is_pinned || (state == "AtLatestKnown" && pending.is_none()) {
+        return None;
+    }
+    let blocked =
+        conditions.when_true("CatalogSourcesUnhealthy").or_else(|| conditions.when_true("InstallPlanMissing"));
+    Some(match (blocked, pending) {
+        (Some(condition), _) => Assessment::degraded(condition.say()),
+        (None, Some(condition)) => Assessment::progressing(condition.say()),
+        (None, None) if state.is_empty() => Assessment::progressing("has no state yet"),
+        (None, None) => Assessment::progressing(cut(&format!("state is {state}"))),
+    })
+}
+
+/// Ceph's own health. `HEALTH_WARN` is accepted: Ceph serves data, and warnings can last for weeks.
+pub(super) fn ceph_cluster(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
+    if text(object, "/status/ceph/health") == "HEALTH_ERR" {
+        return Some(Assessment::degraded("Ceph health is HEALTH_ERR"));
+    }
+    generation_lag(object)
+}
+
+/// The orchestration phase of an Elasticsearch cluster.
+pub(super) fn elasticsearch(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
+    generation_lag(object).or_else(|| match text(object, "/status/phase") {
+        "Ready" => None,
+        "" => Some(Assessment::progressing("has no phase yet")),
+        phase @ ("Invalid" | "Stalled") => Some(Assessment::degraded(format!("phase is {phase}"))),
+        phase => Some(Assessment::progressing(cut(&format!("phase is {phase}")))),
+    })
+}
+
+/// A VolumeSnapshot or VolumeSnapshotContent.
+pub(super) fn volume_snapshot(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
+    (object["status"]["readyToUse"] != true).then(|| match text(object, "/status/error/message") {
+        "" => Assessment::progressing("is not ready to use yet"),
+        error => Assessment::degraded(cut(&format!("snapshot failed: {error}"))),
+    })
+}

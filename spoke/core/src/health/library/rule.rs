@@ -1,11 +1,11 @@
 //! A rule: how to read the status of one kind.
 
+use proto_model::object;
 use proto_model::report::cut;
-use proto_model::{Health, object};
 use serde_json::Value as Json;
 
 use super::super::conditions::{Condition, Conditions};
-use super::super::{Assessment, generation_lag, text};
+use super::super::{Assessment, generation_lag, text, worst};
 
 /// How to read a status. The questions are asked in the order of the fields, and the first that has an answer decides,
 /// save that of `phase`, `good`, `by_hand` and `parts` an answer of Degraded counts before any other. Where none has
@@ -196,18 +196,6 @@ fn busy(names: &[&str], conditions: &Conditions<'_>) -> Option<Assessment> {
 /// The first good condition that is not True; one that means Degraded comes first.
 fn shortcoming(good: &[Good], conditions: &Conditions<'_>) -> Option<Assessment> {
     worst(good.iter().filter_map(|good| good.objection(conditions)))
-}
-
-/// The first that is Degraded, else the first.
-fn worst(found: impl Iterator<Item = Assessment>) -> Option<Assessment> {
-    let mut first = None;
-    for one in found {
-        if one.health == Health::Degraded {
-            return Some(one);
-        }
-        first = first.or(Some(one));
-    }
-    first
 }
 
 impl Good {

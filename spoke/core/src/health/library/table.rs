@@ -3,14 +3,18 @@
 mod data;
 mod delivery;
 mod network;
+mod openshift;
 mod platform;
+mod storage;
 
 use super::Known;
 use super::rule::{Bad, Good, Rule, WhenFalse};
 use data::{CLOUD_NATIVE_PG, STRIMZI};
-use delivery::{ARGO, CERT_MANAGER, FLUX};
+use delivery::{ARGO, CERT_MANAGER, FLAGGER, FLUX};
 use network::{GATEWAY, ISTIO, KNATIVE};
-use platform::{CLUSTER_API, EXTERNAL_SECRETS, KEDA, PROMETHEUS};
+use openshift::{OLM, ROUTES};
+use platform::{CLUSTER_API, EXTERNAL_SECRETS, KEDA, PROMETHEUS, SEALED_SECRETS};
+use storage::{ELASTIC, ROOK, SNAPSHOTS};
 
 /// Kinds of one project.
 pub(super) struct Family {
@@ -86,4 +90,11 @@ pub(super) const LIBRARY: &[Family] = &[
     Family { name: "Istio", rows: ISTIO },
     Family { name: "CloudNativePG", rows: CLOUD_NATIVE_PG },
     Family { name: "Strimzi", rows: STRIMZI },
+    Family { name: "Sealed Secrets", rows: SEALED_SECRETS },
+    Family { name: "Operator Lifecycle Manager", rows: OLM },
+    Family { name: "OpenShift Routes", rows: ROUTES },
+    Family { name: "Rook", rows: ROOK },
+    Family { name: "Elastic Cloud on Kubernetes", rows: ELASTIC },
+    Family { name: "Flagger", rows: FLAGGER },
+    Family { name: "Volume snapshots", rows: SNAPSHOTS },
 ];

@@ -31,6 +31,7 @@ const BUILT_IN: &[[&str; 4]] = &[
         "phase Failed, or a container waits with CrashLoopBackOff, ImagePullBackOff, ErrImagePull, InvalidImageName, CreateContainerConfigError or CreateContainerError",
         "",
     ],
+    ["Pod that is a hook", "phase Succeeded", "phase Failed", ""],
     ["Job.batch", "condition Complete is True", "condition Failed is True", "`spec.suspend`"],
     ["PersistentVolumeClaim", "phase Bound, or it waits for its first consumer, as its class says", "phase Lost", ""],
     ["PersistentVolume", "any other phase", "phase Failed", ""],
@@ -43,7 +44,12 @@ const BUILT_IN: &[[&str; 4]] = &[
     ],
     ["APIService.apiregistration.k8s.io", "condition Available is True", "", ""],
     ["PodDisruptionBudget.policy", "its pods were counted", "condition DisruptionAllowed has reason SyncFailed", ""],
-    ["HorizontalPodAutoscaler.autoscaling", "otherwise", "condition AbleToScale is False", ""],
+    [
+        "HorizontalPodAutoscaler.autoscaling",
+        "otherwise",
+        "condition AbleToScale is False (`autoscaling/v1` has it in an annotation)",
+        "",
+    ],
     [
         "ConfigMap, Secret, ServiceAccount, Namespace, Ingress, NetworkPolicy, CronJob, roles, classes and webhooks of Kubernetes",
         "at once",
@@ -74,6 +80,14 @@ fn by_hand(kind: &str) -> [&'static str; 3] {
         "ClusterExternalSecret" => {
             ["condition Ready is True", "the last of Ready, PartiallyReady, NotReady says that it is not ready", ""]
         }
+        "Subscription" => [
+            "`state` is AtLatestKnown and no install plan is pending",
+            "`state` is UpgradeFailed; CatalogSourcesUnhealthy or InstallPlanMissing is True during an install or upgrade",
+            "it is installed and an upgrade awaits manual approval",
+        ],
+        "CephCluster" => ["HEALTH_WARN is accepted", "`ceph.health` is HEALTH_ERR", ""],
+        "Elasticsearch" => ["`phase` is Ready", "`phase` is Invalid, Stalled", ""],
+        "VolumeSnapshot" => ["`readyToUse` is true", "it is not ready and has an `error`", ""],
         "Pooler" => ["all instances are there", "", ""],
         "Database" => ["`applied` is true", "`applied` is false", ""],
         "StrimziPodSet" => ["all pods are current and ready", "", ""],

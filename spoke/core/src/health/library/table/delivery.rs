@@ -1,4 +1,4 @@
-//! Certificates and delivery: cert-manager, Argo, Flux.
+//! Certificates and delivery: cert-manager, Argo, Flux, Flagger.
 
 use super::super::by_hand;
 use super::super::rule::{Good, Phase, Rest, Rule};
@@ -147,3 +147,18 @@ pub(super) const FLUX: &[Row] = &[
     ),
     by("fluxcd.controlplane.io", &["FluxInstance", "ResourceSet", "ResourceSetInputProvider"], &FLUX_RULE),
 ];
+
+pub(super) const FLAGGER: &[Row] = &[by(
+    "flagger.app",
+    &["Canary"],
+    &Rule {
+        rest: &[Rest::Flag("/spec/suspend")],
+        phase: Some(Phase {
+            at: "/status/phase",
+            healthy: &["Initialized", "Succeeded"],
+            degraded: &["Failed"],
+            why: &["/status/conditions/0/message"],
+        }),
+        ..Rule::NONE
+    },
+)];

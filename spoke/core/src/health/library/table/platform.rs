@@ -1,4 +1,4 @@
-//! Platforms: Cluster API, the Prometheus operator, KEDA, External Secrets.
+//! Platforms: Cluster API, the Prometheus operator, KEDA, External Secrets, Sealed Secrets.
 
 use super::super::by_hand;
 use super::super::rule::{Phase, Rest, Rule};
@@ -156,3 +156,6 @@ pub(super) const EXTERNAL_SECRETS: &[Row] = &[
     ),
     silent("generators.external-secrets.io", ANY),
 ];
+
+pub(super) const SEALED_SECRETS: &[Row] =
+    &[by("bitnami.com", &["SealedSecret"], &Rule { good: &[good("Synced")], ..Rule::NONE })];

@@ -1,0 +1,142 @@
+//! Health of kinds that have no rule, from common status conventions.
+//!
+//! A false alarm blocks a rollout, so only recognized words count and any other status is Healthy.
+
+mod vocabulary;
+
+use proto_model::report::cut;
+use serde_json::Value as Json;
+
+use super::conditions::{Condition, Conditions};
+use super::{Assessment, text, worst};
+use vocabulary::Phrase;
+
+/// Conditions that summarize an object. The first one present must be True.
+const SUMMARY_CONDITIONS: [&str; 6] = ["Ready", "Available", "Healthy", "Succeeded", "Established", "Complete"];
+/// Conditions about the current spec. An object can stay Ready on its previous spec while one is False.
+const SPEC_CONDITIONS: [&str; 5] = ["Synced", "Valid", "Accepted", "Admitted", "Reconciled"];
+const STATE_FIELDS: [&str; 4] = ["phase", "state", "status", "health"];
+const MESSAGE_FIELDS: [&str; 5] = ["/message", "/errorMessage", "/error", "/reason", "/description"];
+
+pub(super) fn assess(object: &Json, conditions: &Conditions<'_>) -> Assessment {
+    if !conditions.has_status {
+        return Assessment { lacks_status: true, ..Assessment::healthy() };
+    }
+    if let Some(stuck) = conditions.when_true("Stalled").or_else(|| conditions.when_true("Failed")) {
+        return Assessment::degraded(stuck.say());
+    }
+    let summary = SUMMARY_CONDITIONS.into_iter().find(|name| conditions.get(name).is_some());
+    let mut findings = Vec::new();
+    findings.extend(conditions.when_true("Reconciling").map(|condition| Assessment::progressing(condition.say())));
+    findings.extend(summary.map(|name| conditions.must_be_true(name)).filter(|found| !found.message.is_empty()));
+    if !is_paused(object) {
+        let status = &object["status"];
+        let relevant = || conditions.iter().filter(|condition| is_relevant(condition, conditions));
+        findings.extend(relevant().filter_map(object_condition));
+        findings.extend(STATE_FIELDS.into_iter().filter_map(|name| state_field(status, name)));
+        findings.extend(flags(status));
+        // A component may be optional. With a summary, the controller has already decided whether it matters.
+        if summary.is_none() {
+            findings.extend(relevant().filter_map(component_condition));
+            findings.extend(component_field(status));
+            findings.extend(per_controller(object));
+        }
+    }
+    worst(findings.into_iter()).unwrap_or_else(Assessment::healthy)
+}
+
+fn is_paused(object: &Json) -> bool {
+    ["suspend", "suspended", "pause", "paused"].into_iter().any(|name| object["spec"][name] == true)
+}
+
+fn is_relevant(condition: &Condition<'_>, all: &Conditions<'_>) -> bool {
+    // Some controllers append conditions as a log and never reset an error. Degraded and Ready can both hold.
+    let is_superseded = || {
+        let mut ready = all.iter().filter(|other| other.name.eq_ignore_ascii_case("Ready") && other.status == "True");
+        condition.status == "True"
+            && !condition.name.ends_with("Degraded")
+            && !condition.changed_at.is_empty()
+            && ready.any(|ready| ready.changed_at > condition.changed_at)
+    };
+    condition.is_current
+        && !matches!(condition.severity, "Info" | "Warning")
+        && !Phrase::new(condition.reason).is_switched_off()
+        && !is_superseded()
+}
+
+/// A condition that counts even if the object is Ready.
+fn object_condition(condition: &Condition<'_>) -> Option<Assessment> {
+    let is_failure = match condition.status {
+        "True" if Phrase::new(condition.name).is_failure() => true,
+        "False" if SPEC_CONDITIONS.contains(&condition.name) => !Phrase::new(condition.reason).is_in_progress(),
+        "False" if condition.reason == "ProgressDeadlineExceeded" => true,
+        _ => return None,
+    };
+    Some(finding(is_failure, condition.say()))
+}
+
+/// A condition about one step or component, such as `PodsHealthy`.
+fn component_condition(condition: &Condition<'_>) -> Option<Assessment> {
+    let name = Phrase::new(condition.name);
+    if condition.status != "False" || name.is_failure() {
+        return None;
+    }
+    let is_failure = Phrase::new(condition.reason).is_failure();
+    (is_failure || name.is_goal()).then(|| finding(is_failure, condition.say()))
+}
+
+/// Reads `name: Failed`, or one level down as in `health: {status: Failed}`.
+fn state_field(status: &Json, name: &str) -> Option<Assessment> {
+    let field = status.get(name)?;
+    let (parent, value) = match field.as_str() {
+        Some(value) => (status, value),
+        None => (field, STATE_FIELDS.into_iter().find_map(|inner| field.get(inner)?.as_str())?),
+    };
+    let phrase = Phrase::new(value);
+    (phrase.is_failure() || phrase.is_in_progress())
+        .then(|| finding(phrase.is_failure(), with_message(&format!("{name} is {value}"), parent)))
+}
+
+/// Fields such as `clusterStatus` or `applicationState`.
+fn component_field(status: &Json) -> Option<Assessment> {
+    let names = status.as_object()?.keys().filter(|name| Phrase::new(name).names_current_state());
+    // An unused component can stay Pending forever.
+    let is_pending = |name: &str| {
+        let field = &status[name];
+        let mut values = std::iter::once(field).chain(STATE_FIELDS.map(|inner| &field[inner])).filter_map(Json::as_str);
+        values.next().is_some_and(|value| value.eq_ignore_ascii_case("pending"))
+    };
+    worst(names.filter(|name| !is_pending(name)).filter_map(|name| state_field(status, name)))
+}
+
+fn flags(status: &Json) -> Option<Assessment> {
+    let failure = text(status, "/failureMessage");
+    if !failure.is_empty() {
+        return Some(Assessment::degraded(cut(&format!("failed: {failure}"))));
+    }
+    let name = ["ready", "healthy"].into_iter().find(|name| status[name] == false)?;
+    let mut states = STATE_FIELDS.into_iter().filter_map(|name| status.get(name)?.as_str());
+    let is_stopped = states.any(|state| Phrase::new(state).is_switched_off());
+    (!is_stopped).then(|| Assessment::progressing(with_message(&format!("{name} is false"), status)))
+}
+
+/// Objects shared by several controllers: the `ancestors` of a Gateway API policy, or a `statuses` map.
+fn per_controller(object: &Json) -> Option<Assessment> {
+    let ancestors = object["status"]["ancestors"].as_array().into_iter().flatten().filter_map(|ancestor| {
+        let conditions = Conditions::of_part(object, ancestor);
+        worst(conditions.iter().filter(|condition| is_relevant(condition, &conditions)).filter_map(object_condition))
+    });
+    let statuses = object["status"]["statuses"].as_object().into_iter().flatten();
+    worst(ancestors.chain(statuses.filter_map(|(_, status)| state_field(status, "state"))))
+}
+
+fn with_message(fact: &str, status: &Json) -> String {
+    match MESSAGE_FIELDS.into_iter().map(|at| text(status, at).trim()).find(|message| !message.is_empty()) {
+        Some(message) => cut(&format!("{fact}: {message}")),
+        None => cut(fact),
+    }
+}
+
+fn finding(is_failure: bool, message: String) -> Assessment {
+    if is_failure { Assessment::degraded(message) } else { Assessment::progressing(message) }
+}

@@ -1,0 +1,71 @@
+//! Classifies the words in status values, condition types and reasons.
+
+const FAILURE: &str = "failed failure failing error errored degraded invalid unhealthy rejected";
+const IN_PROGRESS: &str = "pending progressing inprogress creating provisioning initializing initialising starting \
+    installing deploying updating upgrading reconciling restarting scaling deleting terminating notready";
+/// Words that cancel a failure or a goal, as in `NoError`, `NotReady` or `RestartOnFailure`.
+const NEGATION: &str = "no not non without on ignore ignored recovered resolved tolerated";
+const SWITCHED_OFF: &str = "paused suspended disabled stopped hibernated skipped";
+const GOAL: &str = "ready healthy synced synchronized valid reconciled deployed installed success compliant";
+const NOT_CURRENT: &str = "last latest previous prev desired target expected";
+/// Longer text is prose, where one word says too little.
+const WORDS_MAX: usize = 6;
+
+/// The lowercase words of `UpdateFailed`, `update_failed` or `UPDATE FAILED: details`.
+pub(super) struct Phrase(Vec<String>);
+
+impl Phrase {
+    pub(super) fn new(text: &str) -> Self {
+        let mut characters = text.chars().take_while(|character| !matches!(character, ':' | ',')).peekable();
+        let (mut spaced, mut previous) = (String::new(), ' ');
+        while let Some(character) = characters.next() {
+            let starts_word = !previous.is_uppercase() || characters.peek().is_some_and(|next| next.is_lowercase());
+            if character.is_uppercase() && starts_word {
+                spaced.push(' ');
+            }
+            spaced.push(if character.is_alphanumeric() { character.to_ascii_lowercase() } else { ' ' });
+            previous = character;
+        }
+        let words: Vec<String> = spaced.split_whitespace().take(WORDS_MAX + 1).map(str::to_owned).collect();
+        Self(if words.len() > WORDS_MAX { Vec::new() } else { words })
+    }
+
+    pub(super) fn is_failure(&self) -> bool {
+        // A leading noun is no failure: `FailureDomainsReady`, `ErrorPagesConfigured`.
+        (self.0 == ["red"] || self.starts_with("failed invalid") || self.ends_with(FAILURE)) && !self.contains(NEGATION)
+    }
+
+    pub(super) fn is_in_progress(&self) -> bool {
+        is_listed(&self.0.concat(), IN_PROGRESS)
+    }
+
+    pub(super) fn is_switched_off(&self) -> bool {
+        (self.ends_with(SWITCHED_OFF) && !self.contains(NEGATION))
+            || (self.contains("not") && self.ends_with("enabled required needed applicable configured"))
+    }
+
+    /// Whether a condition of this type is expected to become True.
+    pub(super) fn is_goal(&self) -> bool {
+        self.ends_with(GOAL) && !self.contains(NEGATION)
+    }
+
+    pub(super) fn names_current_state(&self) -> bool {
+        self.ends_with("phase state status health") && !self.contains(NOT_CURRENT)
+    }
+
+    fn starts_with(&self, list: &str) -> bool {
+        self.0.first().is_some_and(|word| is_listed(word, list))
+    }
+
+    fn ends_with(&self, list: &str) -> bool {
+        self.0.last().is_some_and(|word| is_listed(word, list))
+    }
+
+    fn contains(&self, list: &str) -> bool {
+        self.0.iter().any(|word| is_listed(word, list))
+    }
+}
+
+fn is_listed(word: &str, list: &str) -> bool {
+    list.split(' ').any(|listed| listed == word)
+}

@@ -1,0 +1,222 @@
+# Degraded: failed phase
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {phase: Failed, message: disk full}
+---
+# Degraded: compound value
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {state: TLSError}
+---
+# Degraded: value with details
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {status: "SYNC_FAILED: no access"}
+---
+# Degraded: red
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {health: red}
+---
+# Degraded: nested value
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {health: {status: Degraded, message: no quorum}}
+---
+# Degraded: component field
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {clusterStatus: CreateFailed}
+---
+# Degraded: failure message
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {ready: false, failureMessage: no quota}
+---
+# Progressing: pending
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {phase: Pending}
+---
+# Progressing: in progress
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {state: IN_PROGRESS}
+---
+# Progressing: not ready
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {ready: false}
+---
+# Healthy: stopped on purpose
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {ready: false, phase: Stopped}
+---
+# Healthy: paused
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+spec: {paused: true}
+status: {phase: Pending}
+---
+# Healthy: unrecognized values
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {phase: Running, state: 2, health: yellow, ready: 0}
+---
+# Healthy: negated failure
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {state: NoError}
+---
+# Healthy: part of a word
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {phase: Configured, state: Failover}
+---
+# Healthy: past result
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {lastRunStatus: Failed}
+---
+# Healthy: unused component
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {backupStatus: Pending}
+---
+# Degraded: ready on an old spec
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: Ready, status: "True"}, {type: Synced, status: "False", reason: ReconcileError}]}
+---
+# Degraded: invalid
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: Valid, status: "False"}]}
+---
+# Degraded: available but degraded
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: Available, status: "True"}, {type: Degraded, status: "True"}]}
+---
+# Degraded: failure condition
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: InstallFailed, status: "True"}]}
+---
+# Degraded: deadline exceeded
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: Available, status: "True"}, {type: Progressing, status: "False", reason: ProgressDeadlineExceeded}]}
+---
+# Degraded: failed step
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: Published, status: "False", reason: UploadFailed}]}
+---
+# Progressing: not accepted yet
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: Accepted, status: "False", reason: Pending}]}
+---
+# Progressing: component not ready
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: WorkersReady, status: "False"}]}
+---
+# Healthy: optional component
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: Ready, status: "True"}, {type: WorkersReady, status: "False"}]}
+---
+# Healthy: disabled component
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: BackupReady, status: "False", reason: BackupNotEnabled}]}
+---
+# Healthy: reconciliation paused
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: Ready, status: "True"}, {type: Synced, status: "False", reason: ReconcilePaused}]}
+---
+# Healthy: cleared failures
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: Degraded, status: "False"}, {type: SyncError, status: "False", reason: SyncError}, {type: NotReady, status: "False"}]}
+---
+# Healthy: harmless names
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: FailureDomainsReady, status: "True"}, {type: NotDegraded, status: "True"}, {type: UpdateAvailable, status: "False"}]}
+---
+# Healthy: warning only
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: ScanFailed, status: "True", severity: Warning}]}
+---
+# Healthy: failure of an older generation
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: Ready, status: "True"}, {type: SyncFailed, status: "True", observedGeneration: 1}]}
+---
+# Healthy: error before recovery
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: Error, status: "True", lastTransitionTime: "2025-01-01T00:00:00Z"}, {type: Ready, status: "True", lastTransitionTime: "2025-01-02T00:00:00Z"}]}
+---
+# Degraded: error after becoming ready
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {conditions: [{type: Error, status: "True", lastTransitionTime: "2025-01-03T00:00:00Z"}, {type: Ready, status: "True", lastTransitionTime: "2025-01-02T00:00:00Z"}]}
+---
+# Degraded: rejected policy
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {ancestors: [{conditions: [{type: Accepted, status: "False", reason: Conflicted}]}]}
+---
+# Degraded: rejected by one controller
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop, generation: 2}
+status: {statuses: {east: {state: Accepted}, west: {state: Rejected}}}
+---
+# Progressing: component being updated
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: x, namespace: shop}
+status: {clusterStatus: Updating}
