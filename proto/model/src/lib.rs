@@ -3,6 +3,7 @@
 //!
 //! Plain types and pure functions only: no I/O, no clock, no randomness.
 
+pub mod apply_order;
 pub mod ask;
 pub mod assign;
 pub mod bind;
@@ -14,6 +15,7 @@ pub mod identity;
 pub mod limits;
 pub mod name;
 pub mod object;
+pub mod printable;
 pub mod protocol_text;
 pub mod report;
 pub mod suspend;

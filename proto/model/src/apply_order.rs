@@ -1,0 +1,85 @@
+//! The order in which a bundle's objects are applied, shared by the spoke and `drover render`.
+
+use serde_json::Value as Json;
+
+use crate::wishes::HOOK_DISTANCE;
+use crate::{GroupKind, object};
+
+/// Annotation that sets an object's stage within its bundle: an integer, 0 by default.
+pub const ORDER_ANNOTATION: &str = "drover.dev/order";
+/// Argo CD's equivalent of [`ORDER_ANNOTATION`].
+pub const SYNC_WAVE_ANNOTATION: &str = "argocd.argoproj.io/sync-wave";
+
+/// The major steps of an apply, in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Class {
+    /// Namespaces.
+    Namespaces,
+    /// Custom resource definitions.
+    Definitions,
+    /// Ordinary objects, and the hooks that run before them.
+    Main,
+    /// Admission webhooks and policies.
+    Webhooks,
+    /// Hooks that run after everything else.
+    PostHooks,
+}
+
+/// An object's sort key. Objects with equal keys are applied concurrently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    /// The major step.
+    pub class: Class,
+    /// The order annotation, or 0 in classes that ignore it.
+    pub order: i32,
+    /// The kind's place among objects of the same order.
+    pub rank: u8,
+}
+
+/// The position of an object with this kind and order annotation.
+#[must_use]
+pub fn position(kind: &GroupKind, order: i32) -> Position {
+    let (class, order) = match (kind.group.as_str(), kind.kind.as_str()) {
+        ("", "Namespace") => (Class::Namespaces, 0),
+        ("apiextensions.k8s.io", "CustomResourceDefinition") => (Class::Definitions, 0),
+        ("admissionregistration.k8s.io", _) => (Class::Webhooks, 0),
+        _ if order >= HOOK_DISTANCE / 2 => (Class::PostHooks, order),
+        _ => (Class::Main, order),
+    };
+    Position { class, order, rank: rank(kind) }
+}
+
+/// Sorts manifests into apply order, keeping the given order among equals. An invalid annotation counts as 0.
+pub fn sort(manifests: &mut [Json]) {
+    manifests.sort_by_cached_key(|manifest| {
+        let names = [ORDER_ANNOTATION, SYNC_WAVE_ANNOTATION];
+        let annotation = names.into_iter().find_map(|name| object::annotation(manifest, name));
+        let order = annotation.and_then(|text| text.trim().parse().ok()).unwrap_or(0);
+        let field = |name: &str| manifest.get(name).and_then(Json::as_str).unwrap_or_default();
+        position(&GroupKind::of(field("apiVersion"), field("kind")), order)
+    });
+}
+
+/// Kinds share a rank when none of them needs another to exist first.
+fn rank(kind: &GroupKind) -> u8 {
+    match (kind.group.as_str(), kind.kind.as_str()) {
+        ("scheduling.k8s.io" | "storage.k8s.io" | "node.k8s.io" | "policy", _)
+        | ("networking.k8s.io", "NetworkPolicy" | "IngressClass")
+        | (
+            "",
+            "ResourceQuota"
+            | "LimitRange"
+            | "ServiceAccount"
+            | "Secret"
+            | "ConfigMap"
+            | "PersistentVolume"
+            | "PersistentVolumeClaim",
+        )
+        | ("rbac.authorization.k8s.io", "Role" | "ClusterRole") => 0,
+        ("rbac.authorization.k8s.io", _) | ("", "Service") => 1,
+        ("", "Pod" | "ReplicationController") | ("apps" | "autoscaling", _) => 2,
+        ("batch", _) => 3,
+        ("networking.k8s.io", _) | ("apiregistration.k8s.io", _) => 4,
+        _ => 5,
+    }
+}

@@ -1,0 +1,20 @@
+//! Makes text from clusters and repositories safe to print on a terminal.
+
+/// Whether a character can move the cursor, start an escape sequence or reorder the text around it.
+#[must_use]
+pub fn is_control(character: char) -> bool {
+    // The ranges are Unicode's line and paragraph separators, and its bidirectional overrides and isolates.
+    character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Replaces each control character, including line breaks, with a space.
+#[must_use]
+pub fn line(text: &str) -> String {
+    text.replace(is_control, " ")
+}
+
+/// Like [`line()`], but keeps line feeds.
+#[must_use]
+pub fn lines(text: &str) -> String {
+    text.replace(|character| character != '\n' && is_control(character), " ")
+}
