@@ -486,3 +486,21 @@ fn what_is_left_alone_and_who_leaves_is_told_with_how_it_ends() {
     golden("suspended.txt", &text);
     golden("suspended.json", &output::json(&document::Status::from(&status)).unwrap());
 }
+
+#[test]
+fn a_message_cannot_forge_a_line_or_control_the_terminal() {
+    let message = "failed\x1b[2J\u{9b}\u{202e}\r\nmain/other: Applied, Healthy";
+    let problems = vec![problem(Some("Job.batch shop/j"), false, message)];
+    let web = Bundle { problems, hold: Some(hold("guard", &format!("held: {message}"))), ..bundle("web", 1) };
+    let status = Status { sources: vec![Source { error: Some(message.into()), ..source() }], ..calm() };
+    for text in [explain::text(&cluster("a", vec![web]), None, LOOK), status::tables(&status, LOOK)] {
+        assert!(text.contains("failed [2J    main/other") && !text.contains("\nmain/other"), "{text:?}");
+    }
+}
+
+#[test]
+fn sanitizing_keeps_only_complete_colour_spans() {
+    let text = "\x1b[31mbad\x1b[0m\n\x1b[8mhidden\x1b[0m\x1b[32mopen\x07\x1b";
+    assert_eq!(output::sanitize(text, true), "\x1b[31mbad\x1b[0m\n [8mhidden [0m [32mopen  ");
+    assert!(!output::sanitize(text, false).contains('\x1b'));
+}

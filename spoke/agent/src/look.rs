@@ -60,7 +60,7 @@ fn another() -> anyhow::Result<()> {
 
 fn print<T: Serialize>(args: &LookArgs, told: &T, table: impl Fn(&T) -> String) -> anyhow::Result<()> {
     write(&match args.output {
-        Output::Table => table(told),
+        Output::Table => proto_model::printable::lines(&table(told)),
         Output::Json => serde_json::to_string_pretty(told).context("write JSON")? + "\n",
     })
 }

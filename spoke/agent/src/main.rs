@@ -72,7 +72,7 @@ fn write(text: &str) -> anyhow::Result<()> {
 
 /// Writes what is not data to stderr. Where stderr is closed nobody wants to know.
 fn tell(text: &str) {
-    let _ = writeln!(std::io::stderr().lock(), "{text}");
+    let _ = writeln!(std::io::stderr().lock(), "{}", proto_model::printable::lines(text));
 }
 
 fn start(args: RunArgs) -> anyhow::Result<()> {

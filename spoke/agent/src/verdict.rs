@@ -2,7 +2,7 @@
 
 mod checks;
 
-use proto_model::{Health, limits, object};
+use proto_model::{Health, limits, object, printable};
 use serde::Serialize;
 use serde_json::Value as Json;
 use spoke_core::health::{self, Assessment};
@@ -94,8 +94,8 @@ pub fn table(verdicts: &[Verdict]) -> String {
     };
     let (object, health) = (width(|one| &one.object, "OBJECT"), width(|one| &one.health, "HEALTH"));
     let line = |cells: [&str; 3]| {
-        let line = format!("{:object$}  {:health$}  {}", cells[0], cells[1], cells[2].replace('\n', " "));
-        format!("{}\n", line.trim_end())
+        let line = format!("{:object$}  {:health$}  {}", cells[0], cells[1], cells[2]);
+        format!("{}\n", printable::line(&line).trim_end())
     };
     let rows = verdicts.iter().map(|one| line([&one.object, &one.health, &one.reason]));
     std::iter::once(line(["OBJECT", "HEALTH", "REASON"])).chain(rows).collect()

@@ -45,3 +45,13 @@ fn what_cannot_be_read_is_named_on_stderr_and_is_a_failure() {
     let said = failure(&["-f", "-", "--checks", &path], CLAIM);
     assert!(said.starts_with(&format!("error: {path}: document 1 is no HealthCheck: ")), "{said}");
 }
+
+#[test]
+fn control_characters_are_replaced_in_the_table_and_kept_in_json() {
+    let widget =
+        r#"{apiVersion: a.io/v1, kind: W, metadata: {name: w}, status: {phase: Failed, message: "a\e[2J\r\nb"}}"#;
+    let table = String::from_utf8(health(&["-f", "-"], widget).stdout).unwrap();
+    assert!(table.ends_with("phase is Failed: a [2J  b\n"), "{table:?}");
+    let json = String::from_utf8(health(&["-f", "-", "-o", "json"], widget).stdout).unwrap();
+    assert!(json.contains(r"a\u001b[2J\r\nb"), "{json}");
+}

@@ -9,7 +9,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::output::detail::{Diff, DiffObject};
 use crate::output::table::{Look, Tone};
-use crate::output::{Output, count};
+use crate::output::{Output, count, push_line};
 use crate::programs::full_bundle;
 
 /// Arguments of `drover diff`.
@@ -62,7 +62,7 @@ pub fn text(diff: &Diff, look: Look) -> String {
 // Writing to a string has no way to fail.
 fn write_object(text: &mut String, object: &DiffObject, look: Look) {
     let paint = |words: String, tone: Tone| tone.paint(&words, look.has_colour);
-    let name = &object.object;
+    let name = proto_model::printable::line(&object.object);
     match object.change.as_str() {
         "missing" => {
             let _ = writeln!(text, "{}", paint(format!("+ {name}: is missing, and would be made"), Tone::Good));
@@ -77,7 +77,7 @@ fn write_object(text: &mut String, object: &DiffObject, look: Look) {
         _ => {
             let _ = writeln!(text, "--- {name} live\n+++ {name} bound");
             for field in &object.fields {
-                let _ = writeln!(text, "@@ {} @@", field.pointer);
+                push_line(text, &format!("@@ {} @@", field.pointer));
                 if let Some(live) = &field.live {
                     let _ = writeln!(text, "{}", paint(format!("-{live}"), Tone::Bad));
                 }

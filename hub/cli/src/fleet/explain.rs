@@ -10,7 +10,7 @@ use super::status::defect_line;
 use super::{short, tone};
 use crate::client::Client;
 use crate::output::table::{Cell, Look, Table, Tone};
-use crate::output::{Output, count, detail, document, ranking, time};
+use crate::output::{Output, count, detail, document, push_line, ranking, time};
 use crate::programs::full_bundle;
 use crate::view::{Bundle, Cluster, Defect, Given, Problem, Variable};
 
@@ -69,7 +69,7 @@ pub fn text(cluster: &Cluster, variables: Option<&[Variable]>, look: Look) -> St
     }
     text.push('\n');
     if let Some(hold) = &cluster.hold {
-        let _ = writeln!(text, "  {hold}");
+        push_line(&mut text, &format!("  {hold}"));
     }
     if cluster.bundles.is_empty() {
         text.push_str("  no bundle is assigned to it; `drover get bundles` lists what there is\n");
@@ -109,7 +109,7 @@ fn explain_bundle(text: &mut String, bundle: &Bundle, look: Look) {
     }
     let held = bundle.hold.as_ref().map_or("", |hold| &hold.message);
     for one in bundle.suspensions.iter().filter(|one| one.message != held) {
-        let _ = writeln!(text, "  {}", one.message);
+        push_line(text, &format!("  {}", one.message));
     }
     if bundle.suspended && bundle.suspensions.is_empty() {
         text.push_str("  suspended: the spoke was told to keep its hands off\n");
@@ -119,7 +119,7 @@ fn explain_bundle(text: &mut String, bundle: &Bundle, look: Look) {
     }
     if let Some(hold) = &bundle.hold {
         let since = hold.since_unix_millis.map(|since| format!(" for {}", time::age(since, look.now_unix_millis)));
-        let _ = writeln!(text, "  held{} ({}): {}", since.unwrap_or_default(), hold.kind, hold.message);
+        push_line(text, &format!("  held{} ({}): {}", since.unwrap_or_default(), hold.kind, hold.message));
         list(text, "    would go: ", &hold.objects, hold.objects_total);
     }
     // What the hold says already is not said twice.
@@ -141,7 +141,7 @@ fn explain_bundle(text: &mut String, bundle: &Bundle, look: Look) {
             false if is_health => "",
             false => "; will be tried again",
         };
-        let _ = writeln!(text, "  {object}{}{end}", problem.message);
+        push_line(text, &format!("  {object}{}{end}", problem.message));
     }
     if bundle.problems_more > 0 {
         let _ = writeln!(text, "  and {} more", bundle.problems_more);
@@ -154,7 +154,7 @@ fn explain_bundle(text: &mut String, bundle: &Bundle, look: Look) {
 
 fn list(text: &mut String, prefix: &str, lines: &[String], total: u64) {
     for line in lines {
-        let _ = writeln!(text, "{prefix}{line}");
+        push_line(text, &format!("{prefix}{line}"));
     }
     let more = total.saturating_sub(lines.len() as u64);
     if more > 0 {

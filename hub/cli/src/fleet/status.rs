@@ -115,7 +115,7 @@ async fn watch(mut client: Client, arguments: &Arguments, bundles: &[String]) ->
                     continue;
                 }
             };
-            output::write(&text)?;
+            output::write_data(&text)?;
         }
     }
 }
@@ -226,7 +226,7 @@ fn troubles(source: &Source) -> String {
     let mut text = String::new();
     // Writing to a string has no way to fail.
     if let Some(error) = &source.error {
-        let _ = writeln!(text, "source {name}: cannot be fetched: {error}");
+        output::push_line(&mut text, &format!("source {name}: cannot be fetched: {error}"));
     }
     if let Some(commit) = &source.rewind_commit {
         let _ = writeln!(
@@ -237,7 +237,10 @@ fn troubles(source: &Source) -> String {
         );
     }
     for defect in source.defects.iter().filter(|defect| !defect.note) {
-        let _ = writeln!(text, "source {name}: {}", defect_line(&defect.file, defect.line, &defect.message));
+        output::push_line(
+            &mut text,
+            &format!("source {name}: {}", defect_line(&defect.file, defect.line, &defect.message)),
+        );
     }
     if source.defects_more > 0 {
         let _ =
@@ -249,6 +252,9 @@ fn troubles(source: &Source) -> String {
 /// `file:line: message`, as editors understand it.
 #[must_use]
 pub fn defect_line(file: &str, line: Option<u32>, message: &str) -> String {
+    let file = proto_model::printable::line(file);
+    // The caller may have coloured part of the message.
+    let message = output::sanitize(message, true).replace('\n', " ");
     match line {
         Some(line) => format!("{file}:{line}: {message}"),
         None => format!("{file}: {message}"),

@@ -16,9 +16,10 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::ValueEnum;
+use proto_model::printable;
 use serde::Serialize;
 
-use table::Look;
+use table::{Look, Tone};
 
 /// The forms that an answer can take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -49,7 +50,10 @@ impl Output {
     pub fn show<T: Serialize>(self, document: &T, tables: impl FnOnce(Look) -> String) -> Result<()> {
         let look = Look::of_stdout();
         let text = self.text(document, tables, look)?;
-        write(&text)?;
+        match self.format {
+            Format::Table | Format::Wide => write(&text)?,
+            Format::Json | Format::Yaml => write_data(&text)?,
+        }
         if self.format == Format::Table && look.width.is_some() && text.contains(table::CUT) {
             tell("Cut to the width of the terminal; -o wide shows all of it.");
         }
@@ -107,18 +111,46 @@ pub fn shell_word(path: &Path) -> String {
     if !text.is_empty() && text.chars().all(is_plain) { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-/// Writes data to stdout.
+/// Replaces control characters with spaces, except line feeds and, with `has_colour`, spans in a [`Tone`].
+#[must_use]
+pub fn sanitize(mut text: &str, has_colour: bool) -> String {
+    let mut clean = String::with_capacity(text.len());
+    while has_colour && let Some(escape) = text.find('\x1b') {
+        let (plain, rest) = text.split_at(escape);
+        let span = Tone::painted_len(rest).map_or(" ", |length| &rest[..length]);
+        clean.push_str(&printable::lines(plain));
+        clean.push_str(span);
+        text = &rest[span.len()..];
+    }
+    clean + &printable::lines(text)
+}
+
+/// Appends exactly one line, so that a message from a cluster or repository cannot forge another.
+pub fn push_line(text: &mut String, line: &str) {
+    text.push_str(&printable::line(line));
+    text.push('\n');
+}
+
+/// Writes human-readable text to stdout, sanitized.
 ///
 /// # Errors
 /// Stdout is closed.
 pub fn write(text: &str) -> Result<()> {
+    write_data(&sanitize(text, Look::of_stdout().has_colour))
+}
+
+/// Writes JSON, YAML or already sanitized text to stdout unchanged.
+///
+/// # Errors
+/// Stdout is closed.
+pub fn write_data(text: &str) -> Result<()> {
     let mut out = io::stdout().lock();
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).context("cannot write to stdout")
 }
 
 /// Writes what is not data to stderr. Where stderr is closed nobody wants to know.
 pub fn tell(text: &str) {
-    let _ = writeln!(io::stderr().lock(), "{text}");
+    let _ = writeln!(io::stderr().lock(), "{}", printable::lines(text));
 }
 
 /// Asks whoever sits at a terminal whether to go on; a program that calls has decided already.
@@ -130,6 +162,7 @@ pub fn agrees(question: &str) -> Result<bool> {
         return Ok(true);
     }
     let mut out = io::stderr().lock();
+    let question = printable::lines(question);
     write!(out, "{question} [y/N] ").and_then(|()| out.flush()).context("cannot ask at the terminal")?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).context("cannot read the answer")?;

@@ -1,8 +1,11 @@
 //! Text that is redrawn in place on a terminal, with plain ANSI sequences.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
+
+use super::table::Look;
+use super::{sanitize, write_data};
 
 /// The lower part of a terminal, redrawn in place; elsewhere each text follows the one before.
 pub struct Screen {
@@ -43,16 +46,17 @@ impl Screen {
     /// # Errors
     /// Stdout is closed.
     pub fn draw(&mut self, text: &str) -> Result<()> {
+        let text = sanitize(text, Look::of_stdout().has_colour);
         let bytes = if self.is_terminal {
             let (_, height) = self.size();
-            let lines = fit(text, height);
+            let lines = fit(&text, height);
             let frame = frame(&lines, self.drawn_lines);
             self.drawn_lines = lines.len();
             frame
         } else {
-            text.to_owned()
+            text
         };
-        write(&bytes)
+        write_data(&bytes)
     }
 
     /// Writes lines that stay, above what is redrawn.
@@ -60,15 +64,11 @@ impl Screen {
     /// # Errors
     /// Stdout is closed.
     pub fn print(&mut self, text: &str) -> Result<()> {
+        let text = sanitize(text, Look::of_stdout().has_colour);
         let clear = if self.is_terminal { frame(&[], self.drawn_lines) } else { String::new() };
         self.drawn_lines = 0;
-        write(&(clear + text))
+        write_data(&(clear + &text))
     }
-}
-
-fn write(text: &str) -> Result<()> {
-    let mut out = io::stdout().lock();
-    out.write_all(text.as_bytes()).and_then(|()| out.flush()).context("cannot write to stdout")
 }
 
 /// The first lines, with a word about the rest.

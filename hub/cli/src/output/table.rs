@@ -2,6 +2,7 @@
 
 use std::io::{self, IsTerminal};
 
+use proto_model::printable;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 /// Between two columns.
@@ -58,6 +59,15 @@ pub enum Tone {
 }
 
 impl Tone {
+    /// The length of the span at the start of `text`, if [`Self::paint`] could have written it.
+    pub(super) fn painted_len(text: &str) -> Option<usize> {
+        let after_escape = text.strip_prefix("\x1b[")?;
+        let mut tones = [Self::Good, Self::Busy, Self::Bad, Self::Faint, Self::Heading].into_iter();
+        let body = tones.find_map(|tone| after_escape.strip_prefix(tone.code()?)?.strip_prefix('m'))?;
+        let rest = body.trim_start_matches(|character| !printable::is_control(character)).strip_prefix("\x1b[0m")?;
+        Some(text.len() - rest.len())
+    }
+
     fn code(self) -> Option<&'static str> {
         match self {
             Self::Plain => None,
@@ -69,12 +79,13 @@ impl Tone {
         }
     }
 
-    /// The text in this tone's colour.
+    /// The text in this tone's colour, on one line and without control characters.
     #[must_use]
     pub fn paint(self, text: &str, has_colour: bool) -> String {
+        let text = printable::line(text);
         match self.code() {
             Some(code) if has_colour && !text.is_empty() => format!("\x1b[{code}m{text}\x1b[0m"),
-            _ => text.to_owned(),
+            _ => text,
         }
     }
 }
@@ -90,8 +101,7 @@ impl Cell {
     /// A text with a tone. Control characters, which a foreign message may hold, become blanks.
     #[must_use]
     pub fn new(text: impl AsRef<str>, tone: Tone) -> Self {
-        let clean = |letter: char| if letter.is_control() { ' ' } else { letter };
-        Self { text: text.as_ref().chars().map(clean).collect(), tone }
+        Self { text: printable::line(text.as_ref()), tone }
     }
 
     /// A text, or a dash where there is none.

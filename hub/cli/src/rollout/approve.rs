@@ -135,7 +135,7 @@ fn what_would_go(status: &Status, bundle: &str) -> Option<String> {
         // Writing to a string has no way to fail.
         let _ = writeln!(text, "{named}{more_clusters}: {} of {bundle} would go", output::count(total, "object"));
         for object in objects {
-            let _ = writeln!(text, "  {object}");
+            output::push_line(&mut text, &format!("  {object}"));
         }
         let more = total.saturating_sub(objects.len() as u64);
         if more > 0 {

@@ -75,8 +75,8 @@ pub async fn watch(mut client: Client, arguments: Arguments) -> Result<ExitCode>
         let now = rollout(&mut client, &arguments.bundle).await?;
         if last.as_ref() != Some(&now) {
             match arguments.output.format {
-                Format::Json => output::write(&(serde_json::to_string(&now)? + "\n"))?,
-                Format::Yaml => output::write(&format!("---\n{}", output::yaml(&now)?))?,
+                Format::Json => output::write_data(&(serde_json::to_string(&now)? + "\n"))?,
+                Format::Yaml => output::write_data(&format!("---\n{}", output::yaml(&now)?))?,
                 Format::Table | Format::Wide => screen.draw(&text(&now, Look::of_stdout()))?,
             }
         }
@@ -146,7 +146,7 @@ pub fn text(rollout: &Rollout, look: Look) -> String {
         "{}  {state}  {goes} {release}{commit}  {} of {} clusters are well on it\n",
         rollout.bundle, rollout.well, rollout.clusters
     );
-    notes(rollout).into_iter().for_each(|note| text.push_str(&format!("{note}\n")));
+    notes(rollout).into_iter().for_each(|note| output::push_line(&mut text, &note));
     text.push('\n');
     let mut table = Table::new(&["WAVE", "STATE", "", "WELL", "UNDER WAY", "FAILED", "SILENT", ""]);
     rollout.waves.iter().for_each(|wave| table.push(row(wave)));

@@ -137,7 +137,7 @@ impl Event {
         let mut line = format!("{time} {}", self.kind.as_str());
         for word in words.into_iter().flatten() {
             line.push(' ');
-            line.push_str(word);
+            line.push_str(&proto_model::printable::line(word));
         }
         line
     }

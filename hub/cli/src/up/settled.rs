@@ -22,7 +22,7 @@ pub struct Reason {
 impl std::fmt::Display for Reason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.cluster {
-            Some(cluster) => write!(f, "{cluster}: {}", self.message),
+            Some(cluster) => write!(f, "{cluster}: {}", proto_model::printable::line(&self.message)),
             None => f.write_str(&self.message),
         }
     }

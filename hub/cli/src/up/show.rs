@@ -59,9 +59,9 @@ impl Show {
         match self {
             Self::Json => {
                 let line = serde_json::to_string(event).context("cannot write JSON")?;
-                output::write(&(line + "\n"))
+                output::write_data(&(line + "\n"))
             }
-            Self::Yaml => output::write(&format!("---\n{}", output::yaml(event)?)),
+            Self::Yaml => output::write_data(&format!("---\n{}", output::yaml(event)?)),
             _ if event.is_minor => Ok(()),
             Self::Lines => output::write(&(event.line() + "\n")),
             Self::Live { events, .. } => {

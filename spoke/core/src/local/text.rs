@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use proto_model::limits;
+pub use proto_model::printable::line;
 
 use super::{Bundle, Status, Suspended, time};
 
@@ -18,19 +19,13 @@ pub fn table(rows: &[Vec<String>]) -> String {
         let mut line = String::new();
         for (cell, width) in row.iter().zip(&widths) {
             // Writing to a text has no way to fail.
-            let _ = write!(line, "{cell:<width$}   ");
+            let _ = write!(line, "{:<width$}   ", self::line(cell));
         }
         // Blanks at the end of a line make YAML print it as one unreadable string.
         out.push_str(line.trim_end());
         out.push('\n');
     }
     out
-}
-
-/// A text on one line, without anything that would move a cursor.
-#[must_use]
-pub fn line(text: &str) -> String {
-    text.chars().map(|letter| if letter.is_control() { ' ' } else { letter }).collect()
 }
 
 /// One suspension in words: `main/web until 2026-05-01T02:13:00Z by hub: reason`.
