@@ -49,7 +49,9 @@ enum Form {
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let (role, renderer) = (arguments.seen.role()?, arguments.renders.renderer());
     let offline = Offline::load_one(&arguments.source, &role, &arguments.bundle, &renderer)?;
-    let objects = offline.render(&arguments.bundle, &arguments.cluster).map_err(|error| explain(error, &offline))?;
+    let mut objects =
+        offline.render(&arguments.bundle, &arguments.cluster).map_err(|error| explain(error, &offline))?;
+    proto_model::apply_order::sort(&mut objects);
     let text = match arguments.format {
         Form::Yaml => {
             let documents: Result<Vec<String>> = objects.iter().map(yaml).collect();
@@ -57,7 +59,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
         }
         Form::Json => output::json(&serde_json::json!({"apiVersion": "v1", "kind": "List", "items": objects}))?,
     };
-    output::write(&text)?;
+    output::write_data(&text)?;
     Ok(ExitCode::SUCCESS)
 }
 
