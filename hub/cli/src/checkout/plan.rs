@@ -73,12 +73,12 @@ pub async fn run(arguments: Arguments) -> Result<ExitCode> {
         None => (None, Offline::load_after(&arguments.source, &role, Some(before.catalog()), &renderer)?),
     };
     let plan = document(plan::plan(&before, &after), against, commit);
-    output::write(&match arguments.format {
-        Form::Text => text(&plan, Look::of_stdout()),
-        Form::Markdown => markdown(&plan),
-        Form::Json => output::json(&plan)?,
-        Form::Yaml => output::yaml(&plan)?,
-    })?;
+    match arguments.format {
+        Form::Text => output::write(&text(&plan, Look::of_stdout()))?,
+        Form::Markdown => output::write(&markdown(&plan))?,
+        Form::Json => output::write_data(&output::json(&plan)?)?,
+        Form::Yaml => output::write_data(&output::yaml(&plan)?)?,
+    }
     match arguments.format {
         Form::Text => output::tell(&format!("{}; {}", summary(&plan), role.words())),
         Form::Markdown | Form::Json | Form::Yaml => output::tell(&role.words()),
@@ -121,6 +121,7 @@ pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> do
         bundle: one.bundle,
         clusters: one.clusters,
         objects: one.objects.into_iter().map(object).collect(),
+        fold: one.fold,
     };
     let hold = |one: plan::GuardHold| document::GuardHold {
         bundle: one.bundle,

@@ -1,21 +1,22 @@
 //! A plan for people: in a terminal, and as a comment on a pull request.
 
+mod blocks;
+mod comment;
+mod values;
+
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use serde_json::Value as Json;
+use proto_model::printable;
 
 use crate::fleet::status::defect_line;
 use crate::output::count;
-use crate::output::plan::{Change, Field, GuardHold, Object, Plan};
+use crate::output::plan::{Change, GuardHold, Object, Plan};
 use crate::output::table::{Look, Tone};
+pub use comment::markdown;
 
 /// Clusters that are named; the rest are counted. `-o json` has all.
 const CLUSTERS_SHOWN: usize = 5;
-/// Characters of a value that are shown.
-const VALUE_CHARS_SHOWN: usize = 100;
-/// Lines of a longer text that are shown around what differs.
-const CONTEXT_LINES: usize = 2;
 
 /// The plan in a terminal. Writing to a text has no way to fail.
 #[must_use]
@@ -23,18 +24,21 @@ pub fn text(plan: &Plan, look: Look) -> String {
     let paint = |tone: Tone, text: &str| tone.paint(text, look.has_colour).to_string();
     let mut out = String::new();
     for defect in &plan.defects {
-        let message = format!("{}: {}", paint(Tone::Bad, "defect"), defect.message);
+        let message = format!("{}: {}", paint(Tone::Bad, "defect"), printable::line(&defect.message));
         out += &(defect_line(&defect.file, defect.line, &message) + "\n");
     }
     for one in &plan.held {
-        let _ = writeln!(out, "{} stays as it is: {}", paint(Tone::Heading, &one.bundle), one.why);
+        let _ = writeln!(out, "{} stays as it is: {}", paint(Tone::Heading, &one.bundle), printable::line(&one.why));
     }
-    for change in &plan.changes {
-        let _ = writeln!(out, "{} in {}", paint(Tone::Heading, &change.bundle), clusters(&change.clusters));
-        for object in &change.objects {
-            let (sign, tone) = sign(object);
-            let _ = writeln!(out, "  {} {}{}", paint(tone, sign), object.object, fate(object));
-            for line in object.fields.iter().flat_map(field_lines) {
+    for block in blocks::fold(&plan.changes) {
+        let _ = writeln!(out, "{} in {}", paint(Tone::Heading, block.bundle), clusters(&block.clusters));
+        if let Some(note) = &block.note {
+            let _ = writeln!(out, "  {}", paint(Tone::Faint, note));
+        }
+        for entry in block.entries {
+            let (sign, tone) = sign(entry.object);
+            let _ = writeln!(out, "  {} {}", paint(tone, sign), printable::line(&entry.title));
+            for line in entry.lines {
                 let tone = match line.chars().next() {
                     Some('+') => Tone::Good,
                     Some('-') => Tone::Bad,
@@ -54,40 +58,6 @@ pub fn text(plan: &Plan, look: Look) -> String {
         if !names.is_empty() {
             let _ = writeln!(out, "{}: {words}", clusters(names));
         }
-    }
-    out
-}
-
-/// The plan as a comment on a pull request.
-#[must_use]
-pub fn markdown(plan: &Plan) -> String {
-    let mut out = format!("### Drover plan\n\n{}\n", summary(plan));
-    if !plan.defects.is_empty() {
-        out += "\n**Defects**\n\n";
-        for defect in &plan.defects {
-            let _ = writeln!(out, "- `{}`", defect_line(&defect.file, defect.line, &defect.message).replace('`', "'"));
-        }
-    }
-    for one in &plan.held {
-        let _ = writeln!(out, "\n> **{}** stays as it is: {}", one.bundle, one.why);
-    }
-    for hold in &plan.holds {
-        let _ = writeln!(out, "\n> **Guard:** {}", hold_words(hold));
-    }
-    for change in &plan.changes {
-        let _ = writeln!(out, "\n**{}** in {}\n\n```diff", change.bundle, clusters(&change.clusters));
-        for object in &change.objects {
-            let _ = writeln!(out, "{} {}{}", sign(object).0, object.object, fate(object));
-            for line in object.fields.iter().flat_map(field_lines) {
-                // Three backticks in a value would end the block.
-                let line = line.replace("```", "~~~");
-                let _ = match line.strip_prefix(['+', '-']) {
-                    Some(rest) => writeln!(out, "{}    {rest}", &line[..1]),
-                    None => writeln!(out, "     {line}"),
-                };
-            }
-        }
-        out += "```\n";
     }
     out
 }
@@ -139,46 +109,6 @@ fn fate(object: &Object) -> String {
         ("removed", _) if object.confirm => " (once somebody says so)".into(),
         _ => String::new(),
     }
-}
-
-/// A field and its values; of a longer text only the lines that differ.
-fn field_lines(field: &Field) -> Vec<String> {
-    let path = &field.path;
-    if let (Some(Json::String(before)), Some(Json::String(after))) = (&field.before, &field.after)
-        && (before.contains('\n') || after.contains('\n'))
-    {
-        let diff = similar::TextDiff::from_lines(before.as_str(), after.as_str());
-        let mut lines = vec![path.clone()];
-        for group in diff.grouped_ops(CONTEXT_LINES) {
-            for change in group.iter().flat_map(|op| diff.iter_changes(op)) {
-                lines.push(format!("{} {}", change.tag(), plain(change.value().trim_end_matches('\n'))));
-            }
-        }
-        return lines;
-    }
-    match (&field.before, &field.after) {
-        (Some(before), Some(after)) => vec![format!("{path}: {} → {}", value(before), value(after))],
-        (None, Some(after)) => vec![format!("+ {path}: {}", value(after))],
-        (Some(before), None) => vec![format!("- {path}: {}", value(before))],
-        (None, None) => vec![path.clone()],
-    }
-}
-
-fn value(value: &Json) -> String {
-    match value {
-        Json::String(text) => plain(text),
-        other => plain(&other.to_string()),
-    }
-}
-
-/// A value without what would confuse a terminal, and cut.
-fn plain(text: &str) -> String {
-    let clean = |letter: char| if letter.is_control() { ' ' } else { letter };
-    let mut shown: String = text.chars().take(VALUE_CHARS_SHOWN).map(clean).collect();
-    if text.chars().nth(VALUE_CHARS_SHOWN).is_some() {
-        shown.push('…');
-    }
-    shown
 }
 
 fn clusters(names: &[String]) -> String {

@@ -36,6 +36,9 @@ pub struct Change {
     pub clusters: Vec<String>,
     /// What differs.
     pub objects: Vec<Object>,
+    /// Text and markdown show a bundle's changes with the same number as one block.
+    #[serde(skip)]
+    pub fold: usize,
 }
 
 /// One object.

@@ -1,6 +1,7 @@
 //! What a change would do to the fleet: the goals of one tree against those of another, with the
 //! hub's own code. Pure: both trees were read.
 
+mod fold;
 mod owners;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,7 @@ use proto_model::{GroupKind, Identity};
 use serde_json::Value as Json;
 
 use super::Offline;
+use fold::Folds;
 use owners::Owners;
 
 /// What a change would do.
@@ -46,6 +48,8 @@ pub struct Change {
     pub clusters: Vec<String>,
     /// What differs, by identity.
     pub objects: Vec<ObjectChange>,
+    /// Changes of one bundle with the same number differ only in cluster variables.
+    pub fold: usize,
 }
 
 /// What becomes of an object.
@@ -144,7 +148,8 @@ impl<'a> Compare<'a> {
         }
         let mut found: Vec<Change> = Vec::new();
         let mut losses: BTreeMap<&str, Arc<Loss>> = BTreeMap::new();
-        for ((old, new), clusters) in ways {
+        let mut folds = Folds::default();
+        for (way @ (old, new), clusters) in ways {
             let (were, are) =
                 (self.identities(self.before, old), new.map(|new| self.identities(self.after, Some(new))));
             let (old, new) = (self.objects(self.before, old), self.objects(self.after, new));
@@ -171,7 +176,10 @@ impl<'a> Compare<'a> {
             for (_, objects, names) in alike.into_iter().filter(|(_, objects, _)| !objects.is_empty()) {
                 match found.iter_mut().find(|change| change.objects == objects) {
                     Some(change) => change.clusters.extend(names),
-                    None => found.push(Change { bundle: self.bundle.to_owned(), clusters: names, objects }),
+                    None => {
+                        let fold = folds.number(self, way, &objects);
+                        found.push(Change { bundle: self.bundle.to_owned(), clusters: names, objects, fold });
+                    }
                 }
             }
         }

@@ -1,0 +1,145 @@
+//! Runs `drover plan` and `drover render` on temporary repositories.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::{Value as Json, json};
+
+struct Repo(tempfile::TempDir);
+
+impl Repo {
+    /// Commits one bundle that targets `clusters` clusters.
+    fn new(clusters: usize, objects: &[Json]) -> Self {
+        let repo = Self(tempfile::tempdir().unwrap());
+        fs::create_dir(repo.0.path().join("app")).unwrap();
+        repo.declare(&vec!["info"; clusters]);
+        repo.set(objects);
+        repo.run("git", "init -q -b main");
+        repo.run("git", "add .");
+        repo.run("git", "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -qm base");
+        repo
+    }
+
+    /// Declares one cluster for each value of the variable `level`.
+    fn declare(&self, levels: &[&str]) {
+        let document = |kind: &str, name: &str, spec: Json| json!({"apiVersion": "drover.dev/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec});
+        let spec = json!({"path": "app", "namespace": "shop", "targets": [{"selector": {}}],
+            "variables": {"cluster": {}, "level": {}}});
+        let mut documents = vec![document("Bundle", "app", spec)];
+        for (index, level) in levels.iter().enumerate() {
+            documents.push(document("Cluster", &format!("c{index}"), json!({"variables": {"level": level}})));
+        }
+        self.write("drover.yaml", &documents);
+    }
+
+    fn set(&self, objects: &[Json]) {
+        self.write("app/objects.yaml", objects);
+    }
+
+    fn write(&self, path: &str, documents: &[Json]) {
+        let documents: Vec<String> = documents.iter().map(Json::to_string).collect();
+        fs::write(self.0.path().join(path), documents.join("\n---\n")).unwrap();
+    }
+
+    fn run(&self, program: &str, arguments: &str) -> String {
+        let mut command = Command::new(program);
+        // Inside a Git hook these would point at the developer's repository.
+        command.env_remove("GIT_DIR").env_remove("GIT_INDEX_FILE").env_remove("GIT_WORK_TREE");
+        let output = command.current_dir(self.0.path()).args(arguments.split(' ')).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn plan(&self, format: &str) -> String {
+        self.run(env!("CARGO_BIN_EXE_drover"), &format!("plan --against main -o {format}"))
+    }
+}
+
+fn config_map(name: &str, data: Json) -> Json {
+    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": data})
+}
+
+#[test]
+fn plan_folds_clusters_that_differ_only_in_variables() {
+    let repo = Repo::new(9, &[config_map("settings", json!({"host": "${cluster.name}.example.com", "mode": "a"}))]);
+    repo.set(&[
+        config_map("settings", json!({"host": "${cluster.name}.example.org", "mode": "b"})),
+        config_map("site-${cluster.name}", json!({})),
+    ]);
+    crate::common::golden("plan-folded.txt", &(repo.plan("text") + "\n" + &repo.plan("markdown")));
+    let plan: Json = serde_json::from_str(&repo.plan("json")).unwrap();
+    assert_eq!(plan["changes"].as_array().unwrap().len(), 9);
+    assert_eq!(plan["changes"][8]["objects"][0]["fields"][0]["after"], "c8.example.org");
+}
+
+#[test]
+fn plan_shows_every_distinct_variable_edit() {
+    let repo = Repo::new(6, &[config_map("settings", json!({"log": "${cluster.name}/${level}"}))]);
+    repo.declare(&["warn", "warn", "warn", "warn", "warn", "trace"]);
+    let plan = repo.plan("text");
+    assert!(plan.contains("in 5 clusters") && plan.contains("c5/info → c5/trace\n"), "{plan}");
+}
+
+#[test]
+fn plan_shows_the_differing_part_of_long_values() {
+    let long = "é".repeat(200);
+    let objects = |tag: &str, added: &str| {
+        let data = json!({"end": format!("{long}:{tag}"), "twice": format!("{long}{tag}{long}{tag}{long}"),
+            "lines": format!("top\n{added}{long}{tag}{long}\n"), "grown": "a".repeat(200 + added.len())});
+        [config_map("settings", data)]
+    };
+    let repo = Repo::new(1, &objects("v1", ""));
+    repo.set(&objects("v2", "new\n"));
+    let plan = repo.plan("text");
+    assert_eq!((plan.matches("v1").count(), plan.matches("v2").count()), (4, 4), "{plan}");
+    assert!(!plan.contains(&long), "{plan}");
+}
+
+#[test]
+fn plan_replaces_control_characters_except_in_json() {
+    let repo = Repo::new(1, &[config_map("settings", json!({}))]);
+    repo.set(&[config_map("settings", json!({"a\x1b[2J\nforged": "b\u{202e}c"}))]);
+    for plan in [repo.plan("text"), repo.plan("markdown")] {
+        assert!(plan.contains("/data/a [2J forged: b c\n"), "{plan:?}");
+    }
+    assert!(repo.plan("json").contains("b\u{202e}c"));
+}
+
+#[test]
+fn markdown_fits_a_comment_and_keeps_removals() {
+    let repo = Repo::new(1, &[config_map("z-removed", json!({}))]);
+    repo.set(&(0..400).map(|index| config_map(&format!("a{index:0200}"), json!({}))).collect::<Vec<_>>());
+    let plan = repo.plan("markdown");
+    assert!(plan.len() <= 60_000 && plan.contains("- ConfigMap shop/z-removed"), "{plan}");
+    assert!(plan.contains(&format!("and {} objects omitted", 400 - plan.matches("+ ConfigMap").count())));
+    assert_eq!(plan.matches("```").count(), 2);
+}
+
+#[test]
+fn one_large_object_does_not_push_others_out_of_the_markdown() {
+    let objects =
+        |text: &str, mode: &str| [config_map("a", json!({"text": text})), config_map("b", json!({"mode": mode}))];
+    let repo = Repo::new(1, &objects("", "old"));
+    repo.set(&objects(&"a line of some length\n".repeat(4_000), "new"));
+    let plan = repo.plan("markdown");
+    assert!(plan.len() <= 60_000 && plan.contains("old → new") && plan.contains("**Shortened:**"), "{plan}");
+}
+
+#[test]
+fn render_prints_in_apply_order() {
+    let annotated = |name: &str, key: &str, value: &str| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "annotations": {key: value}}});
+    let objects = [
+        annotated("last", "helm.sh/hook", "post-install"),
+        annotated("later", "drover.dev/order", "1"),
+        json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "service"}}),
+        config_map("settings", json!({})),
+        annotated("first", "helm.sh/hook", "pre-install"),
+        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}),
+    ];
+    let list = Repo::new(1, &objects).run(env!("CARGO_BIN_EXE_drover"), "render app --cluster c0 -o json");
+    let list: Json = serde_json::from_str(&list).unwrap();
+    let items = list["items"].as_array().unwrap();
+    let names: Vec<&str> = items.iter().map(|item| item["metadata"]["name"].as_str().unwrap()).collect();
+    assert_eq!(names, ["shop", "first", "settings", "service", "later", "last"]);
+}
