@@ -5,31 +5,17 @@
 
 use std::collections::BTreeSet;
 
+use proto_model::apply_order::{Class, Position, position};
+pub use proto_model::apply_order::{ORDER_ANNOTATION, SYNC_WAVE_ANNOTATION};
 use proto_model::limits;
-use proto_model::wishes::{HOOK_DISTANCE, WAIT_FOR_ENDPOINTS};
+use proto_model::wishes::WAIT_FOR_ENDPOINTS;
 use proto_model::{GroupKind, Identity, object};
 use serde_json::Value as Json;
-
-/// Annotation with a stage inside the bundle: a whole number, 0 where there is none.
-pub const ORDER_ANNOTATION: &str = "drover.dev/order";
-/// Argo CD's annotation, read as the same.
-pub const SYNC_WAVE_ANNOTATION: &str = "argocd.argoproj.io/sync-wave";
-
-const NAMESPACES: u8 = 0;
-const DEFINITIONS: u8 = 1;
-const EVERYTHING_ELSE: u8 = 2;
-const WEBHOOKS: u8 = 3;
-const HOOKS: u8 = 4;
 
 /// One step of applying a bundle. Objects of one stage are applied side by side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stage {
-    /// Namespaces, definitions, everything else, webhooks, hooks after all of these.
-    class: u8,
-    /// The number that the author gave.
-    order: i32,
-    /// Place of the kind in the usual order.
-    rank: u8,
+    position: Position,
     /// The position of a hook that must finish before anything later starts; 0 for other objects.
     sequence: u32,
 }
@@ -38,14 +24,7 @@ impl Stage {
     /// The stage of an object of this kind with this number.
     #[must_use]
     pub fn of(kind: &GroupKind, order: i32) -> Self {
-        let class = match class(kind) {
-            // No number that an author gives is near that of a hook.
-            EVERYTHING_ELSE if order >= HOOK_DISTANCE / 2 => HOOKS,
-            class => class,
-        };
-        // The author's number moves things only among the things that have no fixed place.
-        let order = if matches!(class, EVERYTHING_ELSE | HOOKS) { order } else { 0 };
-        Self { class, order, rank: rank(kind), sequence: 0 }
+        Self { position: position(kind, order), sequence: 0 }
     }
 
     /// A stage of its own for a hook that runs alone.
@@ -58,10 +37,11 @@ impl Stage {
     /// border between them.
     #[must_use]
     pub fn is_after_border(&self, before: &Self) -> bool {
-        match self.class {
+        let (this, previous) = (self.position, before.position);
+        match this.class {
             _ if before.sequence > 0 => true,
-            EVERYTHING_ELSE => before.class == EVERYTHING_ELSE && self.order > before.order,
-            HOOKS => before.class < HOOKS || self.order > before.order,
+            Class::Main => previous.class == Class::Main && this.order > previous.order,
+            Class::PostHooks => previous.class < Class::PostHooks || this.order > previous.order,
             _ => false,
         }
     }
@@ -171,45 +151,11 @@ pub fn leans_on(object: &Identity, other: &Identity) -> bool {
     }
 }
 
-fn class(kind: &GroupKind) -> u8 {
-    if kind.is("", "Namespace") {
-        NAMESPACES
-    } else if is_definition(kind) {
-        DEFINITIONS
-    } else if kind.group == "admissionregistration.k8s.io" {
-        WEBHOOKS
-    } else {
-        EVERYTHING_ELSE
-    }
-}
-
-/// Kinds side by side where nothing among them needs another to exist first.
-fn rank(kind: &GroupKind) -> u8 {
-    match (kind.group.as_str(), kind.kind.as_str()) {
-        ("scheduling.k8s.io" | "storage.k8s.io" | "node.k8s.io" | "policy", _)
-        | ("networking.k8s.io", "NetworkPolicy" | "IngressClass")
-        | (
-            "",
-            "ResourceQuota"
-            | "LimitRange"
-            | "ServiceAccount"
-            | "Secret"
-            | "ConfigMap"
-            | "PersistentVolume"
-            | "PersistentVolumeClaim",
-        )
-        | ("rbac.authorization.k8s.io", "Role" | "ClusterRole") => 0,
-        ("rbac.authorization.k8s.io", _) | ("", "Service") => 1,
-        ("", "Pod" | "ReplicationController") | ("apps" | "autoscaling", _) => 2,
-        ("batch", _) => 3,
-        ("networking.k8s.io", _) | ("apiregistration.k8s.io", _) => 4,
-        _ => 5,
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
+    use proto_model::wishes::HOOK_DISTANCE;
+
     use super::*;
     use serde_json::json;
 

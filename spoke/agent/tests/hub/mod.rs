@@ -32,26 +32,26 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const SECRET: &str = "swordfish";
 
 /// One stream, seen from the hub.
-pub struct Session {
-    pub hello: Hello,
+pub(crate) struct Session {
+    pub(crate) hello: Hello,
     say: mpsc::Sender<Result<HubMessage, Status>>,
     heard: mpsc::UnboundedReceiver<ToHub>,
 }
 
 impl Session {
-    pub async fn say(&self, word: ToSpoke) {
+    pub(crate) async fn say(&self, word: ToSpoke) {
         self.say_all(&[word]).await;
     }
 
     /// Words that are encoded beforehand, so that they come as fast as they can.
-    pub async fn say_all(&self, words: &[ToSpoke]) {
+    pub(crate) async fn say_all(&self, words: &[ToSpoke]) {
         let encoded: Vec<_> = words.iter().flat_map(|word| to_spoke::encode(word).unwrap()).collect();
         for message in encoded {
             self.say.send(Ok(message)).await.unwrap();
         }
     }
 
-    pub async fn welcome(&self, token: &str) {
+    pub(crate) async fn welcome(&self, token: &str) {
         let session_token = token.as_bytes().to_vec();
         self.say(ToSpoke::Welcome {
             session_token,
@@ -64,7 +64,7 @@ impl Session {
     }
 
     /// The next word that `wanted` makes something of; others are passed over.
-    pub async fn hears<T>(&mut self, wanted: impl Fn(ToHub) -> Option<T>) -> T {
+    pub(crate) async fn hears<T>(&mut self, wanted: impl Fn(ToHub) -> Option<T>) -> T {
         timeout(PATIENCE, async {
             loop {
                 let word = self.heard.recv().await.expect("the stream ended");
@@ -78,7 +78,7 @@ impl Session {
     }
 
     /// Waits until the spoke is gone.
-    pub async fn ends(mut self) {
+    pub(crate) async fn ends(mut self) {
         timeout(PATIENCE, async { while self.heard.recv().await.is_some() {} })
             .await
             .expect("the spoke does not end the stream");
@@ -171,7 +171,7 @@ impl Sync for Service {
 }
 
 /// The hub.
-pub struct Hub {
+pub(crate) struct Hub {
     state: Arc<State>,
     ca: Digest,
     address: SocketAddr,
@@ -181,7 +181,7 @@ pub struct Hub {
 }
 
 impl Hub {
-    pub async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -204,44 +204,44 @@ impl Hub {
         Self { state, ca: digest, address, sessions: accepted, server }
     }
 
-    pub fn token(&self, id: &str) -> JoinToken {
+    pub(crate) fn token(&self, id: &str) -> JoinToken {
         JoinToken { addresses: vec![self.address.to_string()], ca: self.ca, id: id.into(), secret: SECRET.into() }
     }
 
-    pub fn refuse_joins(&self, refuse: bool) {
+    pub(crate) fn refuse_joins(&self, refuse: bool) {
         *self.state.refuse_joins.lock().unwrap() = refuse;
     }
 
     /// Waits until a join was refused.
-    pub async fn refused(&self) {
+    pub(crate) async fn refused(&self) {
         timeout(PATIENCE, self.state.refused.notified()).await.expect("nobody asks to join");
     }
 
-    pub fn joins(&self) -> Vec<String> {
+    pub(crate) fn joins(&self) -> Vec<String> {
         self.state.joins.lock().unwrap().clone()
     }
 
-    pub fn renewals(&self) -> u32 {
+    pub(crate) fn renewals(&self) -> u32 {
         *self.state.renewals.lock().unwrap()
     }
 
     /// A certificate of now.
-    pub fn sign(&self, csr: &[u8]) -> Vec<u8> {
+    pub(crate) fn sign(&self, csr: &[u8]) -> Vec<u8> {
         self.state.sign(csr).certificates.to_vec()
     }
 
     /// A certificate for this key that was made so many seconds ago and ends in so many.
-    pub fn sign_aged(&self, key: &str, ago_secs: u64, left_secs: u64) -> String {
+    pub(crate) fn sign_aged(&self, key: &str, ago_secs: u64, left_secs: u64) -> String {
         self.state.chain(request(key).as_bytes(), ago_secs, left_secs)
     }
 
     /// The next stream that begins with a Hello.
-    pub async fn accept(&mut self) -> Session {
+    pub(crate) async fn accept(&mut self) -> Session {
         timeout(PATIENCE, self.sessions.recv()).await.expect("no spoke comes").unwrap()
     }
 
     /// Kills the process, as far as spokes can see, and starts it again at the same address.
-    pub async fn restart(&mut self) {
+    pub(crate) async fn restart(&mut self) {
         self.kill();
         let listener = loop {
             // Until the kernel has let go of the port.
@@ -267,7 +267,7 @@ impl Drop for Hub {
 }
 
 /// A signing request of a key, both PEM.
-pub fn request(key: &str) -> String {
+pub(crate) fn request(key: &str) -> String {
     let key = KeyPair::from_pem(key).unwrap();
     CertificateParams::default().serialize_request(&key).unwrap().pem().unwrap()
 }
@@ -299,13 +299,13 @@ fn serve(state: Arc<State>, listener: TcpListener) -> Runtime {
 }
 
 /// A spoke in this process.
-pub struct Spoke {
+pub(crate) struct Spoke {
     stop: oneshot::Sender<()>,
     task: JoinHandle<Result<(), RunError>>,
 }
 
 impl Spoke {
-    pub fn start(dir: PathBuf, token: Option<JoinToken>, cluster: Arc<dyn Cluster>) -> Self {
+    pub(crate) fn start(dir: PathBuf, token: Option<JoinToken>, cluster: Arc<dyn Cluster>) -> Self {
         let (stop, stopped) = oneshot::channel();
         let config = Config::new(dir, "edge-1".into(), token);
         let task = tokio::spawn(spoke_agent::run(config, cluster, async {
@@ -315,13 +315,13 @@ impl Spoke {
     }
 
     /// Ends it cleanly.
-    pub async fn stop(self) {
+    pub(crate) async fn stop(self) {
         let _ = self.stop.send(());
         timeout(PATIENCE, self.task).await.expect("the spoke does not end").unwrap().unwrap();
     }
 
     /// Waits for it to give up.
-    pub async fn fails(self) -> RunError {
+    pub(crate) async fn fails(self) -> RunError {
         let ended = timeout(PATIENCE, self.task).await.expect("the spoke does not give up");
         ended.unwrap().expect_err("it ended well")
     }

@@ -20,8 +20,6 @@ use crate::port::Depth;
 pub use checks::Checks;
 use conditions::Conditions;
 
-const HOOK_EVENTS_ANNOTATION: &str = "drover.dev/hook-events";
-
 /// How one object is doing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assessment {
@@ -172,7 +170,7 @@ pub fn assess(kind: &GroupKind, object: &Json, checks: &Checks) -> Assessment {
 }
 
 fn is_hook_pod(kind: &GroupKind, object: &Json) -> bool {
-    kind.is("", "Pod") && object::annotation(object, HOOK_EVENTS_ANNOTATION).is_some()
+    kind.is("", "Pod") && object::annotation(object, proto_model::hook::RUN).is_some()
 }
 
 /// The value of [`Assessment::finished`].

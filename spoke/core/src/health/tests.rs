@@ -377,11 +377,11 @@ fn a_hook_pod_runs_to_completion() {
         (json!({"phase": "Pending", "containerStatuses": waiting}), Health::Progressing, None),
         (json!({"phase": "Running", "conditions": [condition("Ready", "True", "", "")]}), Health::Progressing, None),
         (json!({"phase": "Succeeded", "observedGeneration": 2}), Health::Healthy, Some(true)),
-        (json!({"phase": "Failed"}), Health::Degraded, Some(false)),
+        (json!({"phase": "Failed"}), Health::Degraded, None),
     ] {
         let mut pod = with("v1", "Pod", json!({}), status);
         assert_eq!(assess(&kind, &pod, &Checks::default()).finished, None, "not a hook");
-        pod["metadata"]["annotations"] = json!({HOOK_EVENTS_ANNOTATION: ""});
+        pod["metadata"]["annotations"] = json!({proto_model::hook::RUN: ""});
         let found = assess(&kind, &pod, &Checks::default());
         assert_eq!((found.health, found.finished), (health, finished));
         assert_eq!(assess(&kind, &pod, &checks).finished, finished, "with a check");

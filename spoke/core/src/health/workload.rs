@@ -191,7 +191,8 @@ pub(super) fn hook_pod(object: &Json, conditions: &Conditions<'_>) -> Assessment
     let found = pod(object, conditions);
     match text(object, "/status/phase") {
         "Succeeded" => Assessment { finished: Some(true), ..found },
-        "Failed" => Assessment { finished: Some(false), ..found },
+        // Like a failed Job, it runs again when it is deleted.
+        "Failed" => found,
         _ if found.message.is_empty() => Assessment::progressing("hook has not finished"),
         _ => Assessment::progressing(proto_model::report::cut(&format!("hook has not finished: {}", found.message))),
     }

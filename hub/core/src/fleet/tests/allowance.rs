@@ -62,7 +62,11 @@ fn a_stateful_set_and_a_bundle_s_last_workload_need_approval() {
     let is_held = |before: &[(&str, &str)], after: &[(&str, &str)]| {
         let mut hub = Hub::new(&["a"]);
         for (commit, workloads) in [("c1", before), ("c2", after)] {
-            let identity = |api, kind, name: &str| Identity { kind: GroupKind::of(api, kind), namespace: "shop".into(), name: name.into() };
+            let identity = |api, kind, name: &str| Identity {
+                kind: GroupKind::of(api, kind),
+                namespace: "shop".into(),
+                name: name.into(),
+            };
             let workloads = workloads.iter().map(|(kind, name)| identity("apps/v1", *kind, name));
             let pair = hub.world.of(workloads.chain([identity("v1", "Service", "web")]).collect());
             hub.publish(commit, &[("web", pair)]);
