@@ -19,6 +19,8 @@ use crate::watch;
 pub const CHILD_ARG: &str = "__git-fetch";
 /// What the answer's line begins with; other lines are no answer.
 pub(crate) const ANSWER: &str = "drover-git-fetch ";
+/// Prefix of a line that the parent logs as a warning.
+pub(crate) const WARNING: &str = "drover-git-warning ";
 
 /// Exit code of a child whose parent is gone.
 const ORPHAN: i32 = 3;
@@ -50,6 +52,12 @@ pub(crate) fn say(answer: &Result<Fetched, FetchError>) -> bool {
     let Ok(line) = serde_json::to_string(answer) else { return false };
     let mut out = std::io::stdout().lock();
     writeln!(out, "\n{ANSWER}{line}").and_then(|()| out.flush()).is_ok()
+}
+
+/// Sends a warning to the parent's log.
+pub(crate) fn warn(message: &str) {
+    // The message can quote the server, which must not be able to start an answer line.
+    let _ = writeln!(std::io::stdout().lock(), "\n{WARNING}{}", message.replace(char::is_control, " "));
 }
 
 fn end_with_parent() {

@@ -13,8 +13,8 @@ use zeroize::Zeroizing;
 
 use crate::error::FetchError;
 
-/// Whom a token without a user name is for: GitHub asks for this name, the others for any.
-const TOKEN_USER: &str = "x-access-token";
+/// The user name sent with a token that has none. GitHub expects it and most hosts ignore it; Bitbucket Cloud rejects it.
+pub(crate) const TOKEN_USER: &str = "x-access-token";
 
 const TOKEN: &[&str] = &["token"];
 const BEARER: &[&str] = &["bearerToken"];

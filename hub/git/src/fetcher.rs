@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::child::{ANSWER, CHILD_ARG};
+use crate::child::{ANSWER, CHILD_ARG, WARNING};
 use crate::error::FetchError;
 use crate::local;
 use crate::source::{Fetched, Limits, Location, Reference, Request, Signers, Source};
@@ -226,6 +226,9 @@ async fn ask(child: &mut Child, request: &Request, location: &Location) -> Resul
     drop(stdin);
     let out = String::from_utf8_lossy(&out);
     let complaint = String::from_utf8_lossy(&complaint);
+    for warning in out.lines().filter_map(|line| line.strip_prefix(WARNING)) {
+        tracing::warn!(dir = %source.dir.display(), "{warning}");
+    }
     if let Some(answer) = out.lines().find_map(|line| line.strip_prefix(ANSWER)) {
         let answer: Result<Fetched, FetchError> =
             serde_json::from_str(answer).map_err(|error| failed(source, &error.to_string()))?;

@@ -19,6 +19,7 @@
 
 mod child;
 mod confine;
+mod copy;
 mod credentials;
 mod error;
 mod fetcher;
@@ -30,6 +31,7 @@ mod remote;
 mod schedule;
 mod source;
 mod ssh;
+mod transport;
 mod verify;
 mod watch;
 

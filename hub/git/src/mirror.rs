@@ -14,7 +14,6 @@ use gix::ObjectId;
 use gix::remote::fetch::Shallow;
 use proto_model::limits;
 
-use crate::confine;
 use crate::credentials::Credentials;
 use crate::error::{FetchError, explain};
 use crate::history::{Descent, descent};
@@ -22,6 +21,7 @@ use crate::remote::{Remote, Target};
 use crate::source::{Fetched, Limits, Location, Reference, Request, Source};
 use crate::verify::{self, Keys};
 use crate::watch::Standing;
+use crate::{child, confine, copy};
 
 const NAME: &str = "mirror.git";
 /// One that is being fetched, to take the place of the other.
@@ -37,11 +37,11 @@ const UNKNOWN: &str = "unknown";
 /// How far back a new head of a server is fetched at first, in commits: an ordinary push or merge. Not
 /// as far as what is there already: a server that never had that, or forgot it, would send all it has.
 const NEW_HEAD_COMMITS: NonZeroU32 = NonZeroU32::MIN.saturating_add(2);
-/// How much further back each step looks for the accepted head, in commits; together they stay
-/// within `limits::HISTORY_COMMITS_MAX`.
-const DEEPEN: [u32; 4] = [50, 500, 5_000, 50_000];
+/// Depths at which the accepted head is searched for, in commits. They count from the head because Azure DevOps does
+/// not support relative depths.
+const SEARCH_DEPTHS: [u32; 4] = [50, 500, 5_000, 60_000];
 
-const _: () = assert!(50 + 500 + 5_000 + 50_000 < limits::HISTORY_COMMITS_MAX);
+const _: () = assert!((SEARCH_DEPTHS[3] as usize) < limits::HISTORY_COMMITS_MAX);
 
 /// Opens the mirror in a source's directory.
 pub(crate) fn open(dir: &Path) -> gix::Result<gix::Repository> {
@@ -113,24 +113,19 @@ struct Visit<'a> {
 impl Visit<'_> {
     /// Brings the mirror up to date, or another in its place.
     fn fetch(&self, git: &Path, limits: &Limits) -> Result<(Fetched, Target), FetchError> {
-        let (packs, bytes) = size(git);
-        if packs > limits.mirror_packs_max || bytes > limits.mirror_bytes_max {
-            let fresh = self.source.dir.join(FRESH);
-            match self.again(git, &fresh) {
-                Ok(fetched) => return Ok(fetched),
-                // What there is still serves, and says what is wrong if the source is.
-                Err(_) => remove(&fresh)?,
-            }
-        }
-        self.take(git)
-    }
-
-    /// Brings a mirror up to date.
-    fn take(&self, git: &Path) -> Result<(Fetched, Target), FetchError> {
-        let repository = self.open_or_make(git)?;
+        let mut repository = self.open_or_make(git)?;
         let before = held(&repository);
         let target = self.remote.resolve(&repository, &self.reference, &self.source.reference)?;
-        if before.is_none() || named(&repository) != Some(target.id) {
+        let (packs, bytes) = size(git);
+        if packs > limits.mirror_packs_max || bytes > limits.mirror_bytes_max {
+            if let Err(error) = self.rebuild(git, &target, Shallow::DepthAtRemote(NonZeroU32::MIN)) {
+                child::warn(&format!(
+                    "cannot shrink the Git mirror ({packs} packs, {bytes} bytes); retrying at the next fetch: {error}"
+                ));
+            }
+            repository = self.open(git)?;
+        }
+        if held(&repository).is_none() || named(&repository) != Some(target.id) {
             let shallow = match self.remote.location {
                 // It is whole anyway.
                 Location::Local(_) => Shallow::NoChange,
@@ -139,7 +134,7 @@ impl Visit<'_> {
                 _ if repository.is_shallow().unwrap_or(true) => Shallow::DepthAtRemote(NEW_HEAD_COMMITS),
                 _ => Shallow::NoChange,
             };
-            self.remote.receive(&repository, &target, HEAD, shallow)?;
+            self.receive_or_rebuild(git, &repository, &target, shallow)?;
         }
         let commit = self.head(git)?;
         if let Some(keys) = &self.keys {
@@ -148,24 +143,47 @@ impl Visit<'_> {
         Ok((Fetched { commit: commit.to_string(), unchanged: before == Some(commit) }, target))
     }
 
-    /// Fetches everything anew into a mirror that takes the place of the old one.
-    fn again(&self, git: &Path, fresh: &Path) -> Result<(Fetched, Target), FetchError> {
-        remove(fresh)?;
-        let before = open_at(git).ok().and_then(|repository| held(&repository)).map(|id| id.to_string());
-        if let Some(accepted) = self.accepted() {
-            // A server may have forgotten it; what clusters run must still be readable.
-            let old = Location::Local(git.to_owned());
-            let repository = self.open_or_make(fresh)?;
-            let target = Target { spec: accepted.to_string(), id: accepted };
-            let depth = Shallow::DepthAtRemote(NonZeroU32::MIN);
-            Remote::new(&old, None)?.receive(&repository, &target, ACCEPTED, depth)?;
+    /// Fetches the head. The server's response depends on the mirror's contents, so an unreadable response would repeat
+    /// on every retry. An empty mirror gets a different one.
+    fn receive_or_rebuild(
+        &self,
+        git: &Path,
+        repository: &gix::Repository,
+        target: &Target,
+        shallow: Shallow,
+    ) -> Result<(), FetchError> {
+        match self.remote.receive(repository, target, HEAD, shallow.clone()) {
+            Err(error @ FetchError::Failed { .. }) if named(repository).is_some() => {
+                child::warn(&format!("incremental fetch failed; retrying with an empty Git mirror: {error}"));
+                let depth = match shallow {
+                    Shallow::NoChange => Shallow::DepthAtRemote(NEW_HEAD_COMMITS),
+                    depth => depth,
+                };
+                self.rebuild(git, target, depth)
+            }
+            result => result,
         }
-        let (fetched, target) = self.take(fresh)?;
-        let old = self.source.dir.join(OLD);
-        let swap = fs::rename(git, &old).and_then(|()| fs::rename(fresh, git));
-        swap.map_err(|error| unusable(git, &error.to_string()))?;
-        remove(&old)?;
-        Ok((Fetched { unchanged: before.as_ref() == Some(&fetched.commit), ..fetched }, target))
+    }
+
+    /// Replaces the mirror with a newly fetched one. After an error the old mirror stays in place.
+    fn rebuild(&self, git: &Path, target: &Target, depth: Shallow) -> Result<(), FetchError> {
+        let (fresh, old) = (self.source.dir.join(FRESH), self.source.dir.join(OLD));
+        let result = self.fill_replacement(git, &fresh, target, depth).and_then(|()| {
+            let swap = fs::rename(git, &old).and_then(|()| fs::rename(&fresh, git));
+            swap.map_err(|error| unusable(git, &error.to_string()))
+        });
+        recovered(&self.source.dir)?;
+        result
+    }
+
+    fn fill_replacement(&self, git: &Path, fresh: &Path, target: &Target, depth: Shallow) -> Result<(), FetchError> {
+        self.remote.receive(&self.open_or_make(fresh)?, target, HEAD, depth)?;
+        self.head(fresh)?;
+        let old = self.open(git)?;
+        // Clusters run the accepted commit, so it must stay readable even if the server no longer has it.
+        let Some(accepted) = self.accepted().filter(|id| old.has_object(id)) else { return Ok(()) };
+        copy::commit(&old, &self.open(fresh)?, accepted, ACCEPTED)
+            .map_err(|error| unusable(git, &format!("cannot copy commit {accepted}: {}", explain(&error))))
     }
 
     /// Brings what it takes to tell how the head and the accepted one are related.
@@ -197,12 +215,12 @@ impl Visit<'_> {
     /// Fetches history until it shows whether `commit` descends from `accepted`. Where it does not
     /// within the limit, that stays unknown, which counts as no.
     fn deepen(&self, git: &Path, target: &Target, accepted: ObjectId, commit: ObjectId) -> Result<bool, FetchError> {
-        for commits in DEEPEN.into_iter().map(Some).chain([None]) {
+        for depth in SEARCH_DEPTHS.into_iter().map(NonZeroU32::new).chain([None]) {
             // Opened anew: where history is cut has changed.
             let repository = self.open(git)?;
             let found = descent(&repository, accepted, commit).map_err(|error| unusable(git, &explain(&error)))?;
-            match commits.filter(|_| found == Descent::Unknown && repository.is_shallow().unwrap_or(true)) {
-                Some(commits) => self.remote.receive(&repository, target, HEAD, Shallow::Deepen(commits))?,
+            match depth.filter(|_| found == Descent::Unknown && repository.is_shallow().unwrap_or(true)) {
+                Some(depth) => self.receive_or_rebuild(git, &repository, target, Shallow::DepthAtRemote(depth))?,
                 None => return Ok(found != Descent::Unknown),
             }
         }

@@ -7,7 +7,6 @@ use gix::ObjectId;
 use gix::credentials::helper::{Action, NextAction};
 use gix::credentials::protocol::{Context, Outcome};
 use gix::progress::Discard;
-use gix::protocol::transport::client::blocking_io::Transport;
 use gix::protocol::transport::client::blocking_io::http;
 use gix::protocol::transport::client::blocking_io::http::options::FollowRedirects;
 use gix::remote::fetch::{RefMap, Shallow, Tags};
@@ -19,10 +18,11 @@ use reqwest::blocking::ClientBuilder;
 use reqwest::header::{AUTHORIZATION, HeaderValue, LOCATION};
 use reqwest::redirect::Policy;
 
-use crate::credentials::Credentials;
+use crate::credentials::{Credentials, TOKEN_USER};
 use crate::error::{FetchError, causes, explain};
 use crate::source::{Location, Reference};
 use crate::ssh::Ssh;
+use crate::transport::FilteredTransport;
 
 /// Branches that are named where a ref is missing.
 const HINTS_MAX: usize = 5;
@@ -47,7 +47,7 @@ pub(crate) struct Target {
     pub(crate) id: ObjectId,
 }
 
-type Connected<'a, 'repo> = Connection<'a, 'static, 'repo, Box<dyn Transport + Send>>;
+type Connected<'a, 'repo> = Connection<'a, 'static, 'repo, FilteredTransport>;
 
 impl<'a> Remote<'a> {
     pub(crate) fn new(location: &'a Location, credentials: Option<&'a Credentials>) -> Result<Self, FetchError> {
@@ -137,7 +137,7 @@ impl<'a> Remote<'a> {
     }
 
     fn connect<'r, 'repo>(&self, remote: &'r gix::Remote<'repo>) -> gix::Result<Connected<'r, 'repo>> {
-        let mut connection = remote.connect(Direction::Fetch)?;
+        let mut connection = remote.to_connection_with_transport(FilteredTransport::connect(remote)?);
         let mut login = self.credentials.and_then(|credentials| credentials.login.clone());
         if let Location::Http { loopback, .. } = self.location {
             // gix answers a server that asks with a user and password alone, and over plain HTTP with
@@ -217,6 +217,10 @@ impl<'a> Remote<'a> {
             || says(&all, &["status 401", "status 403", "No credentials"])
         {
             let why = match self.credentials {
+                Some(Credentials { login: Some(Login::Basic { user, .. }), .. }) if user == TOKEN_USER => format!(
+                    " with the credentials given (username {TOKEN_USER}; on Bitbucket Cloud, set it to x-token-auth \
+                     for an access token or x-bitbucket-api-token-auth for an API token)"
+                ),
                 Some(_) => " with the credentials given".to_owned(),
                 None => String::new(),
             };

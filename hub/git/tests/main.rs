@@ -3,6 +3,7 @@
 mod access;
 mod bad;
 mod common;
+mod hosts;
 mod local;
 mod read;
 mod remote;

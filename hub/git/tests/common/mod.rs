@@ -158,6 +158,8 @@ pub(crate) enum Answer {
     Git { root: PathBuf, asks: Option<&'static str> },
     /// As Git does, until it is asked for content.
     Faulty { root: PathBuf, fault: Fault },
+    /// With the protocol features of one kind of host.
+    Host { root: PathBuf, host: Host },
     /// Never.
     Hang,
     /// The same bytes, whatever was asked.
@@ -166,6 +168,33 @@ pub(crate) enum Answer {
     Elsewhere(String),
     /// That somebody must log in; and it notes the logins that it is shown, empty where there was none.
     Nosy(Arc<Mutex<Vec<String>>>),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Host {
+    V2,
+    V0,
+    /// Like Azure DevOps.
+    V0WithoutDeepenRelative,
+    /// Sends thin packs even if the client did not request them.
+    AlwaysThin,
+}
+
+impl Host {
+    fn respond(self, mut request: Request, root: &Path) -> Vec<u8> {
+        use gix::bstr::ByteSlice as _;
+        match self {
+            Self::V2 => {}
+            Self::V0 | Self::V0WithoutDeepenRelative => drop(request.headers.remove("git-protocol")),
+            Self::AlwaysThin => request.body = request.body.replace("000eofs-delta", "000ethin-pack\n000eofs-delta"),
+        }
+        let response = request.run_backend(root);
+        match self {
+            // The replacement has the same length, which keeps the framing valid.
+            Self::V0WithoutDeepenRelative => response.replace("deepen-relative", "unknown-feature"),
+            _ => response,
+        }
+    }
 }
 
 /// What goes wrong when content is asked for.
@@ -243,6 +272,7 @@ fn respond(stream: &mut dyn Stream, answer: &Answer) {
         Answer::Hang => loop {
             thread::park();
         },
+        Answer::Host { root, host } => host.respond(request, root),
         Answer::Bytes(bytes) => bytes.to_vec(),
         Answer::Elsewhere(base) => {
             // What a query says may be a login.
