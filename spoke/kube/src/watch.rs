@@ -15,6 +15,7 @@ use serde_json::{Value as Json, json};
 use spoke_core::port::{Depth, Failure, Kind, Live, OWNER_LABEL, Observation, Reason, Sink};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 
 use crate::cluster::Inner;
 use crate::discovery::Resource;
@@ -28,6 +29,10 @@ const SILENCE_MAX: Duration = Duration::from_millis(limits::STREAMED_LIST_SILENC
 const PAGE_TIME_MAX: Duration = Duration::from_secs(limits::API_REQUEST_SECS_MAX);
 /// How often a watch goes on where it was although the server refuses it for now: about half a minute.
 const STUMBLES_MAX: u32 = 7;
+/// Retries of a paged list before it is reported. Few, because nothing is known about the kind meanwhile.
+const LIST_RETRIES_MAX: u32 = 2;
+/// How long a watch must last to reset the backoff. A server can allow every list and reject every watch.
+const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// The watches that run.
 pub(crate) struct Watches {
@@ -67,8 +72,8 @@ impl Watches {
         for (kind, depth) in kinds {
             running.entry(kind.clone()).or_insert_with(|| {
                 let nudge = Arc::new(Notify::new());
-                let (inner, sink, fell_silent) = (inner.clone(), sink.clone(), AtomicBool::new(false));
-                let watch = Watch { inner, kind, depth, sink, nudge: nudge.clone(), fell_silent };
+                let (inner, sink, use_pages) = (inner.clone(), sink.clone(), AtomicBool::new(false));
+                let watch = Watch { inner, kind, depth, sink, nudge: nudge.clone(), use_pages };
                 let task = tokio::spawn(watch.run()).abort_handle();
                 Running { depth, task, nudge }
             });
@@ -95,9 +100,9 @@ struct Watch {
     depth: Depth,
     sink: Sink,
     nudge: Arc<Notify>,
-    /// Whether a streamed list of this kind did not end. Aggregated API servers are known to send
-    /// the objects and never the bookmark that says that these were all.
-    fell_silent: AtomicBool,
+    /// Set once a streamed list of this kind has failed. API servers on an old etcd answer with error 500, and some
+    /// aggregated ones never send the bookmark that ends the list.
+    use_pages: AtomicBool,
 }
 
 /// What a watch delivers: metadata, and the whole object where that was asked for.
@@ -105,7 +110,7 @@ type Item = (Json, Option<Arc<Json>>);
 
 /// Why a watch ended.
 enum End {
-    /// It begins anew at once.
+    /// It restarts without reporting a failure.
     Again,
     /// It was lost; whether all objects had been told before.
     Lost(Failure, bool),
@@ -114,14 +119,23 @@ enum End {
 impl Watch {
     async fn run(self) {
         let mut attempt = 0;
+        let mut logged = None;
         loop {
+            let started = Instant::now();
             // A watch that grew old begins anew: should it have lost something without a word, it is told now.
             let ended = tokio::time::timeout(age(), self.once()).await;
             let (failure, listed) = match ended.unwrap_or(End::Again) {
-                End::Again => continue,
+                End::Again => {
+                    tokio::time::sleep(wait(0, limits::WATCH_RETRY_MILLIS_MAX, None)).await;
+                    continue;
+                }
                 End::Lost(failure, listed) => (failure, listed),
             };
-            attempt = if listed { 0 } else { attempt + 1 };
+            let was_stable = listed && started.elapsed() >= STABLE_AFTER;
+            attempt = if was_stable { 0 } else { attempt + 1 };
+            if logged.replace(failure.reason) != Some(failure.reason) || was_stable {
+                tracing::warn!(kind = %self.kind.kind, error = %failure.message, "watch failed; retrying with backoff");
+            }
             // A right that is missing is given by somebody: it is not worth a request every few seconds until then.
             let most = match failure.reason {
                 Reason::Forbidden => limits::WATCH_FORBIDDEN_MILLIS_MAX,
@@ -139,8 +153,7 @@ impl Watch {
             Ok(resource) => resource,
             Err(failure) => return End::Lost(failure, false),
         };
-        let streaming =
-            self.inner.watches.streaming.load(Ordering::Relaxed) && !self.fell_silent.load(Ordering::Relaxed);
+        let streaming = self.inner.watches.streaming.load(Ordering::Relaxed) && !self.use_pages.load(Ordering::Relaxed);
         let mut config = watcher::Config::default().labels(OWNER_LABEL).timeout(limits::WATCH_REQUEST_SECS);
         if streaming {
             config = config.streaming_lists();
@@ -179,7 +192,7 @@ impl Watch {
         read: impl Fn(K) -> Item,
     ) -> End {
         let mut stream = pin!(stream);
-        let mut listed = false;
+        let (mut started, mut listed) = (false, false);
         let mut stumbles = 0;
         loop {
             let patience = match listed {
@@ -192,45 +205,55 @@ impl Watch {
                     let why = format!("the list of {} had no answer in {} s", resource.named(), patience.as_secs());
                     return End::Lost(plain(Reason::Unreachable, why), listed);
                 }
-                self.fell_silent.store(true, Ordering::Relaxed);
-                return End::Again;
+                return self.fall_back_to_pages("the server stopped sending before the end of the list");
             };
             let Some(event) = next else { break };
             let error = match event {
+                // The watcher restarts a stream that closed early, without an error or a delay.
+                Ok(Event::Init) if streaming && started => {
+                    return self.fall_back_to_pages("the server closed the stream early");
+                }
                 Ok(event) => {
-                    stumbles = 0;
+                    started = true;
+                    // Each retry of a list repeats these events, so they are no sign of recovery.
+                    if !matches!(event, Event::Init | Event::InitApply(_)) {
+                        stumbles = 0;
+                    }
                     listed |= matches!(event, Event::InitDone);
                     self.tell(event, &resource.kind, &read);
                     continue;
                 }
                 Err(error) => error,
             };
-            if is_expired(&error) {
-                // The watcher lists anew by itself.
-                continue;
-            }
-            if streaming && !listed && is_refused(&error) {
-                self.inner.watches.streaming.store(false, Ordering::Relaxed);
+            if listed && is_expired(&error) {
                 return End::Again;
             }
             let failure = self.failure(&error, resource);
+            if streaming && !listed {
+                if is_refused(&error) {
+                    self.inner.watches.streaming.store(false, Ordering::Relaxed);
+                }
+                tokio::time::sleep(Duration::from_millis(failure.retry_after_millis.unwrap_or(0))).await;
+                return self.fall_back_to_pages(&failure.message);
+            }
             // Another version may be served in place of this one.
             if listed && failure.reason == Reason::NoSuchKind {
                 return End::Again;
             }
             // It is taken up where it broke: a server that has too much to do is not asked for all objects anew.
-            let stumbles_max = match failure.reason {
-                Reason::Throttled | Reason::Server => STUMBLES_MAX,
-                Reason::Unreachable => 1,
-                _ => 0,
-            };
-            if stumbles >= stumbles_max {
+            if stumbles >= retries_max(failure.reason, listed) {
                 return End::Lost(failure, listed);
             }
             tokio::time::sleep(wait(stumbles, limits::WATCH_RETRY_MILLIS_MAX, failure.retry_after_millis)).await;
             stumbles += 1;
         }
         End::Lost(plain(Reason::Server, format!("the watch of {} ended", resource.named())), listed)
+    }
+
+    fn fall_back_to_pages(&self, cause: &str) -> End {
+        tracing::info!(kind = %self.kind.kind, cause, "streamed list failed; using paged lists");
+        self.use_pages.store(true, Ordering::Relaxed);
+        End::Again
     }
 
     /// `served`: the kind at the version at which it is watched.
@@ -261,6 +284,16 @@ impl Watch {
         };
         let subject = Subject { verb: "watch", resource: resource.named(), ..Subject::default() };
         self.inner.failed(error, &subject, resource)
+    }
+}
+
+/// Consecutive retries before a failure is reported.
+fn retries_max(reason: Reason, listed: bool) -> u32 {
+    match reason {
+        Reason::Throttled | Reason::Server if listed => STUMBLES_MAX,
+        Reason::Throttled | Reason::Server => LIST_RETRIES_MAX,
+        Reason::Unreachable => 1,
+        _ => 0,
     }
 }
 
@@ -319,7 +352,6 @@ mod tests {
     use kube::client::Body;
     use proto_model::GroupKind;
     use tokio::sync::mpsc;
-    use tokio::time::Instant;
 
     use super::*;
 
@@ -438,5 +470,53 @@ mod tests {
         }
         assert!((24..=60).contains(&tries), "{tries} tries in four hours");
         inner.watches.stop();
+    }
+
+    fn status(code: u16) -> Json {
+        json!({"kind": "Status", "status": "Failure", "message": "injected fault", "code": code})
+    }
+
+    /// Watches for ten minutes while queries that contain `pattern` get the given response. Returns the number of
+    /// those requests, and all observations.
+    async fn watch_with_fault(pattern: &'static str, code: u16, body: String) -> (usize, Vec<Observation>) {
+        let requests = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&requests);
+        let server = move |request: Request<Body>| {
+            let (counter, body) = (Arc::clone(&counter), body.clone());
+            async move {
+                if !request.uri().query().is_some_and(|query| query.contains(pattern)) {
+                    return answer_without_end(request).await;
+                }
+                counter.fetch_add(1, Ordering::Relaxed);
+                // Lets the paused clock advance even if the watch retries without a delay.
+                tokio::time::sleep(Duration::from_millis(50)).await;
+                Ok(Response::builder().status(code).body(Body::from(body.into_bytes())).unwrap())
+            }
+        };
+        let (inner, _, mut told) = watched(Client::new(tower::service_fn(server), "default"));
+        tokio::time::sleep(Duration::from_secs(600)).await;
+        inner.watches.stop();
+        let observations = std::iter::from_fn(|| told.try_recv().ok()).map(|(_, seen)| seen).collect();
+        (requests.load(Ordering::Relaxed), observations)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn any_failure_of_a_streamed_list_falls_back_to_pages() {
+        let event = |code| (200, format!("{}\n", json!({"type": "ERROR", "object": status(code)})));
+        let closed_early = (200, String::new());
+        for (code, body) in [event(500), event(410), (500, status(500).to_string()), closed_early] {
+            let (requests, seen) = watch_with_fault("sendInitialEvents", code, body.clone()).await;
+            assert_eq!(requests, 1, "{body}");
+            assert!(matches!(seen.last(), Some(Observation::Listed(_))), "{body}: {seen:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn persistent_failures_are_reported_and_back_off() {
+        for (pattern, code, requests_max) in [("labelSelector", 500, 140), ("watch=true", 403, 20)] {
+            let (requests, seen) = watch_with_fault(pattern, code, status(code).to_string()).await;
+            assert!((5..requests_max).contains(&requests), "{code}: {requests} requests");
+            assert!(seen.iter().any(|one| matches!(one, Observation::Lost { .. })), "{code}: {seen:?}");
+        }
     }
 }

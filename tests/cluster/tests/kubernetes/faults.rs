@@ -65,6 +65,42 @@ fn slow_throttling_and_dry_run_refusing_servers_are_lived_with() -> Result<()> {
     what_happened_while_nobody_watched_is_seen(&behind)
 }
 
+/// An API server on an old etcd answers a streamed list with an ERROR event of code 500.
+#[test]
+fn a_failing_streamed_list_falls_back_to_pages() -> Result<()> {
+    let behind = Behind::start("paged")?;
+    let site = &behind.site;
+    let error = status(500, "InternalError", "storage is unavailable", "");
+    let event = format!("{{\"type\": \"ERROR\", \"object\": {}}}\n", error.lines().last().unwrap_or_default());
+    let event = format!("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n{event}");
+    let (streamed, pages_fail) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(true)));
+    let (counter, failing) = (streamed.clone(), pages_fail.clone());
+    behind.with(move |seen| {
+        if !seen.path.contains("/api/v1/configmaps?") {
+            return Verdict::Pass;
+        }
+        if seen.path.contains("sendInitialEvents=true") {
+            counter.fetch_add(1, Ordering::SeqCst);
+            return Verdict::Answer(event.clone());
+        }
+        if failing.load(Ordering::SeqCst) { Verdict::Answer(error.clone()) } else { Verdict::Pass }
+    });
+    behind.bundle("paged", 1, "1")?;
+    site.fleet.repo.commit("all lists fail")?;
+    site.wait_explained("main/paged", &["storage is unavailable"])?;
+
+    pages_fail.store(false, Ordering::SeqCst);
+    behind.bundle("paged", 1, "2")?;
+    site.settle("paged lists work")?;
+    site.kubectl(&["patch", "configmap", "c0", "-n", "paged", "-p", r#"{"data":{"key":"drift"}}"#])?;
+    site.wait_object("drift is corrected", ("configmap", "c0", "paged"), |found| {
+        found.is_some_and(|one| one["data"]["key"] == "2")
+    })?;
+    let streamed = streamed.load(Ordering::SeqCst);
+    ensure!((1..=2).contains(&streamed), "{streamed} streamed lists were requested");
+    Ok(())
+}
+
 /// It gets no more requests at once because it is slow. Those for the Lease and the ledger wait for no others, and are
 /// not counted.
 fn a_slow_server_is_waited_for(behind: &Behind) -> Result<()> {
