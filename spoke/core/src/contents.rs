@@ -2,14 +2,18 @@
 //!
 //! Kubernetes deletes everything in a namespace with the namespace, and every object of a kind with
 //! its definition. So neither is deleted while it holds anything that no inventory has, save what
-//! Kubernetes itself puts there and what objects of inventories own. Shells list and feed a
+//! the platform injects there and what objects of inventories own. Shells list and feed a
 //! [`Survey`]; this is the one place that judges.
+
+mod injected;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::{GroupKind, Identity, limits};
 use serde_json::Value as Json;
+
+use injected::Origin;
 
 /// What is in the way of deleting a namespace or a definition; empty where nothing is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,6 +59,7 @@ pub struct Member {
     pub uid: String,
     /// uids of its owners, from `metadata.ownerReferences`.
     pub owners: Vec<String>,
+    origin: Origin,
 }
 
 impl Member {
@@ -63,12 +68,11 @@ impl Member {
     pub fn read(kind: &GroupKind, metadata: &Json) -> Self {
         let text = |of: &Json, key: &str| of.get(key).and_then(Json::as_str).unwrap_or_default().to_owned();
         let owners = metadata.get("ownerReferences").and_then(Json::as_array);
+        let identity =
+            Identity { kind: kind.clone(), namespace: text(metadata, "namespace"), name: text(metadata, "name") };
         Self {
-            identity: Identity {
-                kind: kind.clone(),
-                namespace: text(metadata, "namespace"),
-                name: text(metadata, "name"),
-            },
+            origin: Origin::of(&identity, metadata),
+            identity,
             uid: text(metadata, "uid"),
             owners: owners.into_iter().flatten().map(|owner| text(owner, "uid")).collect(),
         }
@@ -83,6 +87,10 @@ pub struct Survey {
     owned: BTreeSet<String>,
     /// Objects whose owners were not seen yet, by uid.
     kin: BTreeMap<String, Member>,
+    /// Service accounts and role bindings that may be deleted with the namespace.
+    anchors: BTreeSet<Identity>,
+    /// Objects that count as injected only beside an anchor, which may be listed later.
+    companions: Vec<Member>,
     seen: usize,
     contents: Contents,
 }
@@ -91,7 +99,15 @@ impl Survey {
     /// Begins; `inventoried` are the uids of all objects in inventories.
     #[must_use]
     pub fn new(inventoried: Arc<BTreeSet<String>>) -> Self {
-        Self { inventoried, owned: BTreeSet::new(), kin: BTreeMap::new(), seen: 0, contents: Contents::default() }
+        Self {
+            inventoried,
+            owned: BTreeSet::new(),
+            kin: BTreeMap::new(),
+            anchors: BTreeSet::new(),
+            companions: Vec::new(),
+            seen: 0,
+            contents: Contents::default(),
+        }
     }
 
     /// Takes in one object.
@@ -99,8 +115,39 @@ impl Survey {
         self.seen += 1;
         if self.seen > limits::CONTENTS_OBJECTS_MAX {
             self.contents.is_too_full = true;
-        } else if self.inventoried.contains(&member.uid) || is_of_kubernetes(&member.identity) {
-        } else if member.owners.is_empty() {
+        } else if self.inventoried.contains(&member.uid) || member.origin == Origin::Injected {
+            self.add_anchor(member.identity);
+        } else if matches!(member.origin, Origin::InjectedWith(_)) {
+            self.companions.push(member);
+        } else {
+            self.check_owners(member);
+        }
+    }
+
+    fn add_anchor(&mut self, identity: Identity) {
+        if injected::can_anchor(&identity.kind) {
+            self.anchors.insert(identity);
+        }
+    }
+
+    fn resolve_companions(&mut self) {
+        // The listing stopped early, so anchors may be missing. Deletion is blocked already.
+        if self.is_decided() {
+            return;
+        }
+        let mut companions = std::mem::take(&mut self.companions);
+        // Service accounts go first, because they anchor their Secrets.
+        companions.sort_by_key(|member| !injected::can_anchor(&member.identity.kind));
+        for member in companions {
+            match &member.origin {
+                Origin::InjectedWith(anchor) if self.anchors.contains(anchor) => self.add_anchor(member.identity),
+                _ => self.check_owners(member),
+            }
+        }
+    }
+
+    fn check_owners(&mut self, member: Member) {
+        if member.owners.is_empty() {
             self.found(member.identity);
         } else if self.is_owned(&member) {
             self.owned.insert(member.uid);
@@ -125,6 +172,7 @@ impl Survey {
     /// What is in the way.
     #[must_use]
     pub fn finish(mut self) -> Contents {
+        self.resolve_companions();
         loop {
             let owned: Vec<String> =
                 self.kin.values().filter(|one| self.is_owned(one)).map(|one| one.uid.clone()).collect();
@@ -150,15 +198,6 @@ impl Survey {
     fn is_owned(&self, member: &Member) -> bool {
         member.owners.iter().all(|uid| self.inventoried.contains(uid) || self.owned.contains(uid))
     }
-}
-
-/// What Kubernetes itself puts into every namespace, or writes down about it.
-fn is_of_kubernetes(identity: &Identity) -> bool {
-    let Identity { kind, name, .. } = identity;
-    kind.is("", "ServiceAccount") && name == "default"
-        || kind.is("", "ConfigMap") && name == "kube-root-ca.crt"
-        || kind.is("", "Event")
-        || kind.is("events.k8s.io", "Event")
 }
 
 #[cfg(test)]
@@ -232,5 +271,62 @@ mod tests {
             (0..=limits::CONTENTS_OBJECTS_MAX).map(|n| member("Pod", &n.to_string(), &["uid-ours"])).collect();
         let contents = survey(&all);
         assert!(contents.is_too_full && !contents.is_empty() && contents.say().contains("too many"));
+    }
+
+    fn object(api_version: &str, kind: &str, name: &str, mut metadata: Json) -> Member {
+        metadata["name"] = name.into();
+        metadata["namespace"] = "shop".into();
+        metadata["uid"] = format!("uid-{name}").into();
+        Member::read(&GroupKind::of(api_version, kind), &metadata)
+    }
+
+    fn account_secret(name: &str, account: &str) -> Member {
+        object("v1", "Secret", name, json!({"annotations": {"kubernetes.io/service-account.name": account}}))
+    }
+
+    fn injected_objects() -> Vec<Member> {
+        let registry = json!({"annotations": {"openshift.io/internal-registry-auth-token.service-account": "ours"}});
+        let copied = json!({"labels": {"olm.copiedFrom": "operators"}});
+        vec![
+            member("ConfigMap", "istio-ca-root-cert", &[]),
+            member("ConfigMap", "openshift-service-ca.crt", &[]),
+            object("v1", "ConfigMap", "trust", json!({"labels": {"trust.cert-manager.io/bundle": "trust"}})),
+            account_secret("builder-dockercfg-x7k2p", "builder"),
+            account_secret("default-token-x7k2p", "default"),
+            object("v1", "Secret", "ours-dockercfg-x7k2p", registry),
+            member("ServiceAccount", "builder", &[]),
+            member("ServiceAccount", "default", &[]),
+            member("ServiceAccount", "ours", &[]),
+            object("rbac.authorization.k8s.io/v1", "RoleBinding", "system:image-builders", json!({})),
+            object("authorization.openshift.io/v1", "RoleBinding", "system:image-pullers", json!({})),
+            object("operators.coreos.com/v1alpha1", "ClusterServiceVersion", "operator.v1", copied),
+        ]
+    }
+
+    #[test]
+    fn injected_objects_do_not_block_deletion_in_any_order() {
+        let mut members = injected_objects();
+        assert_eq!(survey(&members), Contents::default());
+        members.reverse();
+        assert_eq!(survey(&members), Contents::default());
+    }
+
+    #[test]
+    fn objects_that_only_resemble_injected_ones_block_deletion() {
+        for foreign in [
+            member("Secret", "istio-ca-root-cert", &[]),
+            member("Secret", "builder-dockercfg-b2c4d", &[]),
+            member("ServiceAccount", "deployer", &[]),
+            member("PersistentVolumeClaim", "data", &["uid-builder"]),
+            account_secret("default-token-admin", "default"),
+            account_secret("theirs-token-x7k2p", "theirs"),
+            object("v1", "ConfigMap", "copy", json!({"labels": {"trust.cert-manager.io/bundle": "trust"}})),
+            object("rbac.authorization.k8s.io/v1", "RoleBinding", "admin", json!({})),
+            object("operators.coreos.com/v1alpha1", "ClusterServiceVersion", "original.v1", json!({})),
+        ] {
+            let mut members = injected_objects();
+            members.push(foreign.clone());
+            assert_eq!(survey(&members).foreign, [foreign.identity]);
+        }
     }
 }
