@@ -506,7 +506,8 @@ mod tests {
         let closed_early = (200, String::new());
         for (code, body) in [event(500), event(410), (500, status(500).to_string()), closed_early] {
             let (requests, seen) = watch_with_fault("sendInitialEvents", code, body.clone()).await;
-            assert_eq!(requests, 1, "{body}");
+            // An early close shows only when the watcher has sent its second request.
+            assert_eq!(requests, if body.is_empty() { 2 } else { 1 }, "{body}");
             assert!(matches!(seen.last(), Some(Observation::Listed(_))), "{body}: {seen:?}");
         }
     }
