@@ -19,10 +19,14 @@ mod kustomization;
 pub mod lock;
 pub mod meta;
 mod patch;
+mod providers;
 mod recipe;
+pub mod remote;
 pub mod scope;
 mod settings;
+pub mod sops;
 mod tree;
+mod unlisted;
 mod unused;
 mod variables;
 mod wanted;
@@ -32,10 +36,14 @@ pub use forbidden::forbidden;
 pub use goals::{
     BundleGoals, Checked, ClusterFacts, Goals, Inputs, Last, PairContent, Rendering, Renderings, goals, goals_after,
 };
-pub use input::{Chart, Helm, How, InputFile, RENDERER_VERSION, RenderInput};
+pub use input::{
+    Additions, Base, Chart, Helm, How, Inflation, InputFile, Provider, RENDERER_VERSION, RenderInput, Subchart,
+};
+pub use kustomization::base_files;
 pub use meta::{ObjectMeta, VariantMeta};
 pub use patch::Patch;
 pub use recipe::Recipe;
+pub use unlisted::unlisted;
 pub use unused::unused;
 pub use variables::{Common, Layer, Layers, Resolved, layers, needed_variables};
 pub use wanted::{Rules, Turns, Wanted, wanted};

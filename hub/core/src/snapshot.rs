@@ -95,6 +95,17 @@ impl Mode {
 }
 
 impl Snapshot {
+    /// Whether a file holds declarations. A source opts in to the `.yml` names with a `drover.yml` at its root, because
+    /// elsewhere such a file may be a manifest or a leftover.
+    #[must_use]
+    pub fn declares(&self, path: &str) -> bool {
+        let opts_in = |bytes: &Arc<[u8]>| {
+            let text = String::from_utf8_lossy(bytes);
+            text.contains(crate::catalog::API_VERSION) || !text.contains("apiVersion")
+        };
+        is_declaration(path) && (path.ends_with(".yaml") || self.read("drover.yml").is_some_and(opts_in))
+    }
+
     /// The content of a file, where it was asked for.
     #[must_use]
     pub fn read(&self, path: &str) -> Option<&Arc<[u8]>> {
@@ -124,12 +135,22 @@ fn is_name(text: &str) -> bool {
         && !text.eq_ignore_ascii_case(".git")
 }
 
-/// Whether a path is one in which declarations are written: `drover.yaml` or `*.drover.yaml`.
-/// Such a file is never part of a bundle's manifests.
+/// The folder at the root of a source where `drover lock` stores remote Kustomize bases.
+pub const VENDOR_FOLDER: &str = "drover.vendor";
+
+/// Whether a path is below [`VENDOR_FOLDER`].
+#[must_use]
+pub fn is_vendored(path: &str) -> bool {
+    path.strip_prefix(VENDOR_FOLDER).is_some_and(|rest| rest.starts_with('/'))
+}
+
+/// Whether a file is named like a declaration file, and so must be read before parsing. [`Snapshot::declares`] decides
+/// whether it is one.
 #[must_use]
 pub fn is_declaration(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);
-    name == "drover.yaml" || name.ends_with(".drover.yaml")
+    let stem = name.strip_suffix(".yaml").or_else(|| name.strip_suffix(".yml"));
+    stem.is_some_and(|stem| stem == "drover" || stem.ends_with(".drover")) && !is_vendored(path)
 }
 
 #[cfg(test)]

@@ -90,7 +90,15 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Document>, Error> {
     {
         return documents;
     }
-    parse::read(text)
+    parse::read(text, false).map(|(documents, _)| documents)
+}
+
+/// Reads YAML as Helm does: the last value of a repeated key wins. Also returns the repeated keys.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_lenient(bytes: &[u8]) -> Result<(Vec<Document>, Vec<Key>), Error> {
+    parse::read(&text::of(bytes)?, true)
 }
 
 impl Node {
@@ -100,6 +108,23 @@ impl Node {
         match &self.data {
             Data::Map(entries) => entries.iter().find(|(name, _)| name.text == key).map(|(_, node)| node),
             _ => None,
+        }
+    }
+
+    /// The value under a key of a map, to change it.
+    pub fn get_mut(&mut self, key: &str) -> Option<&mut Self> {
+        match &mut self.data {
+            Data::Map(entries) => entries.iter_mut().find(|(name, _)| name.text == key).map(|(_, node)| node),
+            _ => None,
+        }
+    }
+
+    /// The items of the list under a key; empty if there is no such list.
+    #[must_use]
+    pub fn list(&self, key: &str) -> &[Self] {
+        match self.get(key).map(|node| &node.data) {
+            Some(Data::List(items)) => items,
+            _ => &[],
         }
     }
 

@@ -5,12 +5,26 @@ use std::sync::Arc;
 
 use hub_core::catalog::Defect;
 use hub_core::release::RenderInput;
-use proto_model::limits;
+use proto_model::{Digest, limits};
 
 use crate::manifests::{at_file, too_large, too_many_bytes};
 
 /// Contents by path.
 pub(crate) type Files = BTreeMap<String, Arc<[u8]>>;
+
+/// Reads a file of the source, or a chart under its [`archive_path`].
+pub(crate) type Read<'a> = &'a dyn Fn(&str) -> Option<Arc<[u8]>>;
+
+/// The path under which a rendering reads a remote chart.
+pub(crate) fn archive_path(digest: &Digest) -> String {
+    format!("charts/{digest}.tgz")
+}
+
+/// The digest of a remote base in `drover.lock`, over the paths and contents below a folder.
+pub(crate) fn folder_digest(files: &Files, folder: &str) -> String {
+    let parts = below(files, folder).flat_map(|(path, bytes)| [path.as_bytes(), &**bytes]);
+    format!("sha256:{}", Digest::of_parts(parts))
+}
 
 /// What is wrong with a file that is no more than a name of its content.
 pub(crate) const POINTER: &str = "is a pointer of Git LFS, which is not read; commit the file itself";

@@ -56,6 +56,11 @@ pub fn read(file: &str, bytes: &[u8]) -> Result<Vec<Placed>, Vec<Defect>> {
         let message = format!("{}; if it is no manifest, {}", error.message, exclude(file));
         defect(error.line, message)
     })?;
+    place(file, documents)
+}
+
+/// The manifests of parsed documents.
+pub(crate) fn place(file: &str, documents: Vec<yaml::Document>) -> Result<Vec<Placed>, Vec<Defect>> {
     let (mut placed, mut defects) = (Vec::new(), Vec::new());
     for document in documents {
         if !document.root.is_null() {

@@ -4,7 +4,7 @@
 use hub_core::release::early::{self, Listed};
 use hub_core::yaml;
 use proto_model::Variables;
-use proto_model::bind::CLUSTER;
+use proto_model::bind::{CLUSTER, is_flux};
 use proto_model::variant::Binds;
 use serde_json::Value as Json;
 
@@ -21,6 +21,12 @@ impl<'a> Early<'a> {
             _ => name.clone(),
         };
         Self { variables, listed: variables.0.keys().map(|name| (listed(name), Binds::default())).collect() }
+    }
+
+    /// Uses the syntax of a bundle that lists these variables.
+    pub(crate) fn with_syntax(mut self, binds: &Listed) -> Self {
+        self.listed.values_mut().for_each(|one| one.flux = is_flux(binds));
+        self
     }
 
     /// Whether a file may name one of them: most do not, and stay as they are, byte for byte.

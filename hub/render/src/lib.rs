@@ -14,6 +14,7 @@ pub mod offline;
 mod output;
 mod patches;
 pub mod program;
+mod providers;
 mod refuse;
 mod render;
 mod renderer;

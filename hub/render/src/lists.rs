@@ -103,6 +103,51 @@ pub(crate) fn duplicates(kind: &GroupKind, manifest: &Node) -> Vec<Twice> {
     found
 }
 
+/// Removes environment variables that a container repeats, and returns their names. As in the kubelet, the last wins.
+pub(crate) fn dedup_env(manifest: &mut Node) -> Vec<String> {
+    let text = |field| manifest.get(field).and_then(Node::text).unwrap_or_default();
+    let kind = GroupKind::of(text("apiVersion"), text("kind"));
+    let mut names = Vec::new();
+    let Some((_, _, path)) = POD_SPECS.iter().find(|(group, name, _)| kind.is(group, name)) else { return names };
+    let Some(pod) = path.split('.').try_fold(manifest, Node::get_mut) else { return names };
+    for field in ["containers", "initContainers"] {
+        let Some(Node { data: Data::List(containers), .. }) = pod.get_mut(field) else { continue };
+        for container in containers {
+            if let Some(Node { data: Data::List(env), .. }) = container.get_mut("env") {
+                *env = without_repeats(std::mem::take(env), &mut names);
+            }
+        }
+    }
+    names
+}
+
+/// Keeps both entries, and so the defect, if `$(NAME)` reads the earlier of two different values.
+fn without_repeats(env: Vec<Node>, repeated: &mut Vec<String>) -> Vec<Node> {
+    let mut kept: Vec<Option<Node>> = Vec::new();
+    // By name: the index in `kept`, and whether a later entry refers to it.
+    let mut seen: BTreeMap<String, (usize, bool)> = BTreeMap::new();
+    for entry in env {
+        let text = |field| entry.get(field).and_then(Node::text).unwrap_or_default();
+        let (name, value) = (text("name").to_owned(), text("value"));
+        for (reference, _) in value.split("$(").skip(1).filter_map(|rest| rest.split_once(')')) {
+            if let Some((_, is_read)) = seen.get_mut(reference) {
+                *is_read = true;
+            }
+        }
+        if let Some(&(at, is_read)) = seen.get(&name) {
+            repeated.push(name.clone());
+            if !is_read {
+                kept[at] = None;
+            } else if !value.contains("$(") && kept[at].as_ref().map(Node::to_json) == Some(entry.to_json()) {
+                continue;
+            }
+        }
+        seen.insert(name, (kept.len(), false));
+        kept.push(Some(entry));
+    }
+    kept.into_iter().flatten().collect()
+}
+
 fn visit(manifest: &Node, path: &str, keys: &[&str], found: &mut Vec<Twice>) {
     let mut nodes = vec![manifest];
     for step in path.split('.') {

@@ -7,7 +7,7 @@ use hub_core::catalog::Defect;
 use hub_core::release::meta::{MetaError, ObjectMeta};
 use hub_core::release::scope::{self, Scope};
 use hub_core::release::{RenderInput, VariantMeta};
-use hub_core::yaml::Node;
+use hub_core::yaml::{self, Data, Node};
 use proto_model::object::identity;
 use proto_model::{GroupKind, Identity, Object, Variant, limits};
 use serde_json::Value as Json;
@@ -36,7 +36,7 @@ pub struct Rendered {
 pub fn render(input: &RenderInput, read: impl Fn(&str) -> Option<Arc<[u8]>>) -> Result<Rendered, Vec<Defect>> {
     let mut defects = Vec::new();
     let placed = placed(input, read, &mut defects);
-    finish(input, placed, defects)
+    finish(input, placed, defects, Vec::new())
 }
 
 /// What all ways of rendering end with: from what was read to what is kept.
@@ -44,8 +44,10 @@ pub(crate) fn finish(
     input: &RenderInput,
     placed: Vec<Placed>,
     mut defects: Vec<Defect>,
+    earlier_notes: Vec<Defect>,
 ) -> Result<Rendered, Vec<Defect>> {
     let hooks::Mapped { placed, mut notes } = hooks::map(placed, &mut defects);
+    notes.extend(earlier_notes);
     shorten(&mut notes);
     let placed = within_limits(input, placed, &mut defects);
     let scopes = Scopes::of(&placed);
@@ -94,10 +96,21 @@ pub(crate) fn placed(
     for (path, bytes) in content::within_limits(input, read, defects) {
         match document::read(path, &bytes) {
             Ok(found) => placed.extend(found),
+            Err(_) if is_fleet_config(path, &bytes) => {}
             Err(found) => defects.extend(found),
         }
     }
     placed
+}
+
+/// Whether a file is Rancher Fleet's configuration. A manifest that has this name is still a manifest.
+pub(crate) fn is_fleet_config(path: &str, bytes: &[u8]) -> bool {
+    let is_config = |root: &Node| {
+        let has_manifest_field = ["apiVersion", "kind", "metadata"].iter().any(|field| root.get(field).is_some());
+        matches!(root.data, Data::Map(_) | Data::Null) && !has_manifest_field
+    };
+    matches!(path.rsplit('/').next(), Some("fleet.yaml" | "fleet.yml"))
+        && yaml::read(bytes).is_ok_and(|documents| documents.iter().all(|one| is_config(&one.root)))
 }
 
 fn within_limits(input: &RenderInput, placed: Vec<Placed>, defects: &mut Vec<Defect>) -> Vec<Placed> {

@@ -1,15 +1,21 @@
 //! The hub's own reading of a working tree, for `drover lint` and `drover render`: what is said
 //! here is what the hub would say of a commit with these files.
 
+mod fetch_base;
+mod ignored;
+pub mod lock;
 pub mod plan;
 mod role;
 mod tree;
 mod twice;
+mod variable_notes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use hub_core::catalog::{Cache, Catalog, Defect, Guard, full_name, parse_within};
+use hub_core::fleet::Fleet;
+use hub_core::publish;
 use hub_core::release::{
     ClusterFacts, Common, Goals, Inputs, Layers, PairContent, Recipe, RenderInput, Rendering, Renderings, Resolved,
     Rules, VariantMeta, Wanted, forbidden, goals, layers, unused, wanted,
@@ -18,8 +24,8 @@ use hub_core::rollout::{self, Candidate};
 use hub_core::select::Index;
 use hub_core::snapshot::{Snapshot, is_declaration};
 use hub_core::yaml::unknown;
-use proto_model::Digest;
 use proto_model::bind::{BindError, bind, stamp};
+use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
 use serde_json::Value as Json;
 
@@ -88,7 +94,10 @@ impl Offline {
     /// # Errors
     /// The folder cannot be read, or has more than `limits::TREE_PATHS_MAX` files.
     pub fn load(path: &Path, role: &Role, renderer: &Renderer) -> Result<Self, TreeError> {
-        Self::load_after(path, role, None, renderer)
+        let snapshot = Self::read(path, role, None, renderer)?;
+        let mut offline = Self::after(&snapshot, role, None, renderer);
+        offline.defects.extend(ignored::notes(path, &offline.catalog, &offline.wanted, &snapshot));
+        Ok(offline)
     }
 
     /// The same with nothing rendered but one bundle, for whoever asks for no other.
@@ -230,6 +239,8 @@ impl Offline {
         found.extend(unused(&self.catalog, &self.metas()));
         self.owned_twice(&mut found);
         self.paces(&mut found);
+        self.crowded(&mut found);
+        self.variable_notes(&mut found);
         for (full, item) in &self.catalog.bundles {
             let note = |path: &str, message: &str| item.defect(path, message).as_note();
             if let Some(goal) = self.goals.bundles.get(full)
@@ -253,6 +264,16 @@ impl Offline {
             }
         }
         found.into_iter().collect()
+    }
+
+    fn crowded(&self, found: &mut BTreeSet<Defect>) {
+        let max = limits::BUNDLES_PER_CLUSTER_MAX;
+        let message = format!("a cluster that it selects would run more than {max} bundles; select fewer clusters");
+        for name in publish::crowded(&Fleet::new("lint"), &self.goals) {
+            found.extend(
+                self.catalog.bundles.get(&name).map(|item| item.defect("spec.targets", &message).holding(&name)),
+            );
+        }
     }
 
     fn unused_clusters(&self, found: &mut BTreeSet<Defect>) {

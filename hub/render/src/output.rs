@@ -1,15 +1,70 @@
 //! What a program printed, as manifests: each with the file it comes from, as far as that is known.
 
 use hub_core::catalog::Defect;
-use hub_core::yaml::{Data, Node};
+use hub_core::yaml::{self, Data, Node};
 
 use crate::document::{self, Placed};
+use crate::lists;
+use crate::manifests::at_file;
 
 /// Reads a stream of documents that a program printed; `file_of` names the file that the document
 /// at a line of the stream comes from.
 pub(crate) fn read(program: &str, printed: &[u8], file_of: impl Fn(u32) -> String) -> Result<Vec<Placed>, Vec<Defect>> {
+    locate(program, document::read("", printed), file_of)
+}
+
+/// Reads Helm's output, in which the last of repeated keys and environment variables wins.
+pub(crate) fn read_chart(
+    printed: &[u8],
+    file_of: impl Fn(u32) -> String,
+    notes: &mut Vec<Defect>,
+) -> Result<Vec<Placed>, Vec<Defect>> {
+    let parsed =
+        yaml::read_lenient(printed).map_err(|error| vec![Defect { line: error.line, ..at_file("", error.message) }]);
+    let placed = parsed.and_then(|(documents, repeated)| {
+        let mut placed = document::place("", documents)?;
+        let mut note = |one: &Placed, field: String| {
+            let message = format!("{}: the chart sets {field} more than once; the last value is used", one.words());
+            notes.push(at_file(&file_of(one.line), message).as_note());
+        };
+        for key in repeated.iter().take(proto_model::limits::DEFECTS_PER_BUNDLE_MAX) {
+            if let Some(one) = placed.iter().rfind(|one| one.line <= key.line)
+                && let Some(path) = path_to(&one.node, key)
+            {
+                note(one, path);
+            }
+        }
+        for one in &mut placed {
+            for name in lists::dedup_env(&mut one.node) {
+                note(one, format!("environment variable {name}"));
+            }
+        }
+        Ok(placed)
+    });
+    locate("helm", placed, file_of)
+}
+
+fn path_to(node: &Node, wanted: &yaml::Key) -> Option<String> {
+    match &node.data {
+        Data::List(items) => {
+            items.iter().enumerate().find_map(|(at, item)| path_to(item, wanted).map(|rest| format!("/{at}{rest}")))
+        }
+        Data::Map(entries) => entries.iter().find_map(|(key, value)| {
+            let rest = if key == wanted { String::new() } else { path_to(value, wanted)? };
+            Some(format!("/{}{rest}", key.text))
+        }),
+        _ => None,
+    }
+}
+
+/// Replaces lines of a program's output with files of the source.
+fn locate(
+    program: &str,
+    read: Result<Vec<Placed>, Vec<Defect>>,
+    file_of: impl Fn(u32) -> String,
+) -> Result<Vec<Placed>, Vec<Defect>> {
     let renamed = |line: u32| (file_of(line), 0);
-    match document::read("", printed) {
+    match read {
         Ok(placed) => Ok(placed
             .into_iter()
             .map(|one| {

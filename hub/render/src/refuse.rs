@@ -2,6 +2,7 @@
 //! annotations that ask for what nobody knows, or for what has no meaning in Git.
 
 use hub_core::catalog::Defect;
+use hub_core::release::sops;
 use hub_core::yaml::{Data, Node};
 use proto_model::assign::is_protected;
 use proto_model::bind::{BIND_ANNOTATION, STAMP_ANNOTATION};
@@ -32,8 +33,10 @@ pub(crate) fn look(one: &Placed, kind: &GroupKind, defects: &mut Vec<Defect>) {
     if let Some(sops) = one.node.get("sops")
         && sops.get("mac").is_some()
     {
-        let message = format!("{} is encrypted with SOPS, which is not carried out yet", one.words());
+        let message = format!("{} {}", one.words(), sops::REFUSAL);
         defects.push(one.defect(["sops"], message));
+    } else if let Some(field) = sops::find(&one.node.to_json()) {
+        defects.push(one.defect(field.split('/').skip(1), format!("{}: {field} {}", one.words(), sops::REFUSAL)));
     }
     for twice in lists::duplicates(kind, &one.node) {
         let lists::Twice { list, key, line, first } = twice;

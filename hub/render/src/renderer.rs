@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use hub_core::release::lock::LOCK_FILE;
-use hub_core::release::{Chart, How, RenderInput, Tools};
+use hub_core::release::{RenderInput, Tools};
+use proto_model::limits;
 
 use crate::charts::Charts;
-use crate::manifests::{Rendered, at_file};
+use crate::content::{Files, archive_path};
+use crate::manifests::{Rendered, at_file, too_many_bytes};
 use crate::program::Programs;
 use crate::unrendered::Unrendered;
 
@@ -40,17 +42,15 @@ impl Renderer {
     /// Whether nothing need be fetched for an input. Blocks.
     #[must_use]
     pub fn is_here(&self, input: &RenderInput) -> bool {
-        let How::Helm(helm) = &input.how else { return true };
-        let Chart::Archive { digest, .. } = &helm.chart else { return true };
-        self.charts.keeps(digest)
+        input.archives().iter().all(|(_, _, digest)| self.charts.keeps(digest))
     }
 
-    /// Fetches the chart of an input that has one from elsewhere, unless it is kept. Blocks.
+    /// Fetches the remote charts of an input that are not cached. Blocks.
     ///
     /// # Errors
     /// It cannot be fetched, or is not what was pinned.
     pub fn fetch(&self, input: &RenderInput) -> Result<(), String> {
-        self.chart(input).map(|result| result.map(drop)).unwrap_or(Ok(()))
+        self.archives(input).map(drop)
     }
 
     /// Renders one input; `read` gives the content of a file. Blocks while programs run; one under way is ended where
@@ -64,24 +64,32 @@ impl Renderer {
         read: impl Fn(&str) -> Option<Arc<[u8]>>,
         is_wanted: &dyn Fn() -> bool,
     ) -> Result<Rendered, Unrendered> {
-        let archive = match self.chart(input) {
-            None => None,
-            Some(Ok(bytes)) => Some(bytes),
-            Some(Err(message)) => {
-                return Err(Unrendered::passing(at_file(LOCK_FILE, message).shown().holding(&input.bundle)));
-            }
-        };
-        let read = |path: &str| match &archive {
-            Some(bytes) if path.starts_with("charts/") && path.ends_with(".tgz") => Some(Arc::clone(bytes)),
-            _ => read(path),
+        let unfetched = |message| Unrendered::passing(at_file(LOCK_FILE, message).shown().holding(&input.bundle));
+        let archives = self.archives(input).map_err(unfetched)?;
+        let read = |path: &str| {
+            archives.get(path).cloned().or_else(|| read(path)).or_else(|| self.provider_archive(input, path))
         };
         self.programs.render(input, read, is_wanted)
     }
 
-    /// The archive of the chart, where it comes from elsewhere.
-    fn chart(&self, input: &RenderInput) -> Option<Result<Arc<[u8]>, String>> {
-        let How::Helm(helm) = &input.how else { return None };
-        let Chart::Archive { origin, credentials, digest } = &helm.chart else { return None };
-        Some(self.charts.get(&self.programs, origin, credentials.as_deref(), digest))
+    fn archives(&self, input: &RenderInput) -> Result<Files, String> {
+        let (mut archives, mut total) = (Files::new(), 0);
+        for (origin, credentials, digest) in input.archives() {
+            let bytes = self.charts.get(&self.programs, origin, credentials, &digest)?;
+            total += bytes.len();
+            if total > limits::BUNDLE_BYTES_MAX {
+                return Err(too_many_bytes());
+            }
+            archives.insert(archive_path(&digest), bytes);
+        }
+        Ok(archives)
+    }
+
+    /// Fetched on demand, because many charts never ask for custom APIs. The provider's own bundle reports a failure.
+    fn provider_archive(&self, input: &RenderInput, path: &str) -> Option<Arc<[u8]>> {
+        let providers = input.providers.iter().filter_map(|provider| provider.input.as_deref());
+        let (origin, credentials, digest) =
+            providers.flat_map(RenderInput::archives).find(|(_, _, digest)| archive_path(digest) == path)?;
+        self.charts.get(&self.programs, origin, credentials, &digest).ok()
     }
 }

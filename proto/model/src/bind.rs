@@ -5,6 +5,8 @@
 //! `cluster.labels.x` where it lists `cluster`; every other `${…}` stays as it is, byte for byte.
 //! Bound text is not scanned again.
 //!
+//! With Flux's syntax, `${name:=default}` gives the default for an empty or unlisted name, and `$${` gives `${`.
+//!
 //! Never bound: `apiVersion`, `kind`, map keys, CRDs, objects annotated
 //! `drover.dev/bind: disabled`. `metadata.name` and `metadata.namespace` take only `cluster.name`
 //! and variables marked `identity: true`. `data` of a Secret is bound after decoding.
@@ -40,6 +42,8 @@ pub struct Use {
     pub identity: bool,
     /// JSON pointer to the scalar.
     pub pointer: String,
+    /// Whether the reference has its own default, which an empty value selects.
+    pub has_default: bool,
 }
 
 /// Why an object cannot be bound. Names the object and the field, never a value.
@@ -158,7 +162,8 @@ pub fn uses(manifest: &Json, binds: &BTreeMap<String, Binds>) -> Result<BTreeSet
     let mut found = BTreeSet::new();
     for site in sites_of(manifest, binds)? {
         let (pointer, identity) = (site.pointer, site.identity);
-        found.extend(site.refs.into_iter().map(|reference| Use {
+        found.extend(site.refs.into_iter().filter(|reference| reference.is_listed).map(|reference| Use {
+            has_default: reference.default.is_some(),
             name: reference.name,
             form: reference.form,
             identity,
@@ -169,10 +174,23 @@ pub fn uses(manifest: &Json, binds: &BTreeMap<String, Binds>) -> Result<BTreeSet
 }
 
 fn sites_of(manifest: &Json, binds: &BTreeMap<String, Binds>) -> Result<Vec<Site>, BindError> {
-    if binds.is_empty() || is_left_alone(manifest) {
+    if binds.is_empty() || is_left_alone(manifest) || is_flux(binds) && disables_substitution(manifest) {
         return Ok(Vec::new());
     }
     sites(manifest, binds).map_err(|(pointer, problem)| error(manifest, &pointer, problem))
+}
+
+/// Whether a bundle uses Flux's syntax.
+#[must_use]
+pub fn is_flux(binds: &BTreeMap<String, Binds>) -> bool {
+    binds.values().next().is_some_and(|binds| binds.flux)
+}
+
+/// Whether an object has Flux's `substitute: disabled` as a label or an annotation.
+#[must_use]
+pub fn disables_substitution(manifest: &Json) -> bool {
+    const KEY: &str = "kustomize.toolkit.fluxcd.io/substitute";
+    annotation(manifest, KEY) == Some("disabled") || object::label(manifest, KEY) == Some("disabled")
 }
 
 fn is_left_alone(manifest: &Json) -> bool {
@@ -197,7 +215,16 @@ fn replacement(site: &Site, variables: &Variables) -> Result<Json, Problem> {
     let mut from = 0;
     for reference in &site.refs {
         let name = &reference.name;
-        let value = variables.0.get(name).ok_or_else(|| Problem::Missing(name.clone()))?;
+        let value = variables.0.get(name).filter(|_| reference.is_listed);
+        if let Some(default) = &reference.default
+            && value.is_none_or(|value| value.text().is_empty())
+        {
+            out.extend_from_slice(&site.text[from..reference.range.start]);
+            out.extend_from_slice(&site.text[default.clone()]);
+            from = reference.range.end;
+            continue;
+        }
+        let value = value.ok_or_else(|| Problem::Missing(name.clone()))?;
         let given = typed(reference.form, value).map_err(|bad| Problem::BadValue { name: name.clone(), bad })?;
         if reference.form != Form::Text && !site.encoded {
             return Ok(given);

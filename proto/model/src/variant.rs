@@ -182,6 +182,9 @@ pub struct Binds {
     /// Whether the variable may be part of a name or namespace; its change is then a removal.
     #[serde(default)]
     pub identity: bool,
+    /// Whether the bundle uses Flux's syntax for defaults and escapes. The same for all variables of a bundle.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub flux: bool,
 }
 
 /// A bundle that must be there first.

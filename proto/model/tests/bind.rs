@@ -19,7 +19,7 @@ fn binds() -> BTreeMap<String, Binds> {
         ("port".into(), plain),
         ("on".into(), plain),
         ("list".into(), plain),
-        ("tenant".into(), Binds { identity: true }),
+        ("tenant".into(), Binds { identity: true, flux: false }),
         ("cluster".into(), plain),
     ])
 }

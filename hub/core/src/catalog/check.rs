@@ -329,6 +329,9 @@ fn render(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) 
         findings
             .defect("spec.render.kubeVersion", format!("{version:?} is no Kubernetes version: write 1.33 or 1.33.1"));
     }
+    for error in render.chart_credentials.values().filter_map(|name| name::check_label("credentials", name, 63).err()) {
+        findings.defect("spec.render.chartCredentials", error.to_string());
+    }
     for (at, one) in render.api_versions.iter().enumerate() {
         if one.is_empty() || one.split('/').count() > 3 || one.contains(|c: char| c.is_whitespace() || c == ',') {
             let message = format!("{one:?} is no API version: write group/version or group/version/Kind");

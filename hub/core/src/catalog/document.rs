@@ -11,7 +11,7 @@ use super::check::{self, Finding};
 use super::spec::{BundleSpec, ClusterSpec, HealthCheckSpec, RolloutPolicySpec, SourceSpec, VariableSetSpec};
 use super::{API_VERSION, Declared};
 use crate::select::check_label;
-use crate::yaml::{Data, Document, Node, from_node, unknown};
+use crate::yaml::{Data, Document, Key, Node, from_node, unknown};
 
 /// What kind of thing a document declares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -136,7 +136,7 @@ fn header(root: &Node, kind: Option<&str>, read: &mut Read) -> Result<(), Findin
             Item::VariableSet(item.into())
         }
         Kind::Bundle => {
-            let item = declared::<BundleSpec>(root, spec, metadata)?;
+            let item = declared::<BundleSpec>(root, &expand_variables(spec.clone()), metadata)?;
             check::bundle(&item, &mut read.findings);
             Item::Bundle(item.into())
         }
@@ -157,6 +157,17 @@ fn header(root: &Node, kind: Option<&str>, read: &mut Read) -> Result<(), Findin
         }
     });
     Ok(())
+}
+
+/// Rewrites `variables: {n: 2}` to `variables: {n: {default: 2}}`, so that only one form is stored.
+fn expand_variables(mut spec: Node) -> Node {
+    if let Some(Node { data: Data::Map(variables), .. }) = spec.get_mut("variables") {
+        for (_, node) in variables.iter_mut().filter(|(_, node)| !matches!(node.data, Data::Map(_))) {
+            let key = Key { line: node.line, text: "default".into(), written: "default".into() };
+            node.data = Data::Map(vec![(key, node.clone())]);
+        }
+    }
+    spec
 }
 
 fn metadata(root: &Node, kind: Kind) -> Result<Metadata, Finding> {

@@ -51,6 +51,12 @@ impl May {
             );
             found.push(item.defect("spec.render.helm.credentials", message));
         }
+        let names = item.spec.render.iter().flat_map(|render| render.chart_credentials.values());
+        for name in names.filter(|name| !self.credentials.contains(*name)) {
+            let message =
+                format!("this source may not use credentials {name}; add the name to may.credentials of its Source");
+            found.push(item.defect("spec.render.chartCredentials", message));
+        }
         // Where spokes have no more rights than those that they act for, these are rights of others.
         let account = item.spec.service_account.as_ref();
         let account = account.and_then(|text| service_account(text, item.spec.namespace.as_deref()).ok());

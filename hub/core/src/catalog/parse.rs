@@ -67,6 +67,13 @@ pub fn parse_within(
     };
     let mut used = BTreeMap::new();
     for (path, file) in snapshot.files.iter().filter(|(path, _)| is_declaration(path)) {
+        if !snapshot.declares(path) {
+            // Removing the opt-in must not remove the declarations of the other files.
+            if declared_in(state.last, path) {
+                state.refuse_file(path, 0, "is not read without a drover.yml at the source's root; rename it to .yaml");
+            }
+            continue;
+        }
         match read_file(file, cache) {
             Ok(read) => {
                 used.insert(path.as_str(), (file.id.clone(), read));
@@ -101,6 +108,15 @@ pub fn parse_within(
     state.catalog.variable_sets.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
     state.catalog.health_checks.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
     Parsed { catalog: state.catalog, defects: state.defects.into_iter().collect() }
+}
+
+fn declared_in(catalog: &Catalog, file: &str) -> bool {
+    catalog.bundles.values().any(|item| item.file == file)
+        || catalog.clusters.values().any(|item| item.file == file)
+        || catalog.policies.values().any(|item| item.file == file)
+        || catalog.sources.values().any(|item| item.file == file)
+        || catalog.variable_sets.iter().any(|item| item.file == file)
+        || catalog.health_checks.iter().any(|item| item.file == file)
 }
 
 fn read_file(file: &File, cache: &Cache) -> Result<Arc<FileRead>, String> {

@@ -58,6 +58,7 @@ pub struct BundleSpec {
     pub namespace: Option<String>,
     /// The names that this bundle binds, and no others.
     #[serde(default)]
+    #[schemars(with = "BTreeMap<String, VariableForms>")]
     pub variables: BTreeMap<String, VariableSpec>,
     /// Whether a cluster gets the bundle: the first match decides, no match means no.
     #[serde(default)]
@@ -103,6 +104,28 @@ pub struct BundleSpec {
     /// A Helm release in the bundle's namespace whose objects are adopted although the release still exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub take_over_helm_release: Option<String>,
+    /// How references to variables are written. Left out: `drover`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub variable_syntax: Option<VariableSyntax>,
+}
+
+/// How references to variables are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum VariableSyntax {
+    /// `${name}` and its typed forms.
+    Drover,
+    /// Also `${name:=default}`, `$${name}` and Flux's `substitute: disabled`.
+    Flux,
+}
+
+/// A variable's settings, or just its default.
+#[derive(JsonSchema)]
+#[schemars(untagged, inline)]
+#[allow(dead_code, reason = "only its schema is used")]
+enum VariableForms {
+    Long(VariableSpec),
+    Short(Scalar),
 }
 
 /// How to render a bundle.
@@ -124,6 +147,9 @@ pub struct RenderSpec {
     /// API versions that charts may find.
     #[serde(default)]
     pub api_versions: Vec<String>,
+    /// Names of credentials by repository URL, for chart dependencies and Kustomize's `helmCharts`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub chart_credentials: BTreeMap<String, String>,
 }
 
 /// `{}`: nothing to set yet.
@@ -170,9 +196,9 @@ pub struct HelmSpec {
 #[serde(rename_all = "camelCase")]
 pub enum Lookup {
     /// It is a defect.
-    #[default]
     Refuse,
     /// It finds nothing.
+    #[default]
     Empty,
 }
 
@@ -226,6 +252,12 @@ pub struct Override {
     /// Kustomize patches, run after rendering.
     #[serde(default)]
     pub patches: Vec<Json>,
+    /// Files with values for Helm, relative to the bundle's path. This override's `values` win over them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub values_files: Vec<String>,
+    /// Kustomize components to add to the kustomization, relative to the bundle's path.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub components: Vec<String>,
 }
 
 /// A bundle that comes first.

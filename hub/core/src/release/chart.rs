@@ -5,6 +5,8 @@ use std::collections::{BTreeSet, VecDeque};
 
 use proto_model::limits;
 
+use super::input::Subchart;
+use super::lock::Origin;
 use super::tree::{Found, Reader, join};
 use crate::yaml::{self, Data, Node};
 
@@ -49,12 +51,66 @@ fn dependencies(folder: &str, chart: String, reader: &mut Reader<'_>) -> (String
             continue;
         }
         let root = reader.content(&file).and_then(|bytes| yaml::read(&bytes).ok()?.into_iter().next());
+        reader.remotes.is_partial |= root.is_none();
         let Some(root) = root.map(|first| first.root) else { continue };
         if let Some(Data::List(all)) = root.get("dependencies").map(|node| &node.data) {
+            pin_dependencies(folder, &file, all, reader);
             return (file, all.iter().filter_map(local).collect());
         }
     }
     (chart, Vec::new())
+}
+
+/// Adds the pinned dependencies that are not in `charts/`. The renderer reports missing ones, because only it can look
+/// into archives.
+fn pin_dependencies(folder: &str, file: &str, dependencies: &[Node], reader: &mut Reader<'_>) {
+    let mut helm_lock = None;
+    for (at, dependency) in dependencies.iter().enumerate() {
+        let (name, url) = (scalar(dependency, "name"), scalar(dependency, "repository"));
+        let Ok(mut origin) = Origin::in_repository(url, name, scalar(dependency, "version")) else { continue };
+        if is_in_charts(folder, name, reader) {
+            continue;
+        }
+        if is_range(&origin.version)
+            && let Some(lock) = helm_lock.get_or_insert_with(|| read_helm_lock(file, reader))
+            && let all = lock.list("dependencies")
+            && let Some(locked) = all.get(at).into_iter().chain(all).find(|one| scalar(one, "name") == name)
+        {
+            // Both must hold, so that an outdated Chart.lock fails instead of overriding the range.
+            let both = |range: &str| format!("{}, ={}", range.trim(), scalar(locked, "version"));
+            origin.version = origin.version.split("||").map(both).collect::<Vec<_>>().join(" || ");
+        }
+        if let Some(chart) = reader.pinned_chart(&origin) {
+            reader.additions.subcharts.push(Subchart { parent: folder.to_owned(), chart });
+        }
+    }
+}
+
+fn read_helm_lock(declaring_file: &str, reader: &mut Reader<'_>) -> Option<Node> {
+    let file = format!("{}.lock", declaring_file.strip_suffix(".yaml")?);
+    let bytes = (reader.found(&file) == Found::File).then(|| reader.content(&file))??;
+    Some(yaml::read(&bytes).ok()?.into_iter().next()?.root)
+}
+
+fn is_range(version: &str) -> bool {
+    let numbers = version.trim_start_matches('v').split(['-', '+']).next().unwrap_or_default();
+    numbers.split('.').count() != 3 || numbers.split('.').any(|part| part.parse::<u64>().is_err())
+}
+
+fn is_in_charts(folder: &str, name: &str, reader: &Reader<'_>) -> bool {
+    let Some(prefix) = join(folder, &format!("charts/{name}")) else { return false };
+    reader.after(&prefix).any(|rest| {
+        let suffix = rest.strip_suffix(".tgz").or(rest.strip_suffix("/Chart.yaml"));
+        suffix.is_some_and(|suffix| suffix.is_empty() || suffix.strip_prefix('-').is_some_and(|one| !is_range(one)))
+    })
+}
+
+/// A text or number as written; empty if the field is missing.
+pub(super) fn scalar<'n>(node: &'n Node, field: &str) -> &'n str {
+    match node.get(field).map(|node| &node.data) {
+        Some(Data::Text(text) | Data::Number(_, text)) => text,
+        _ => "",
+    }
 }
 
 #[cfg(test)]

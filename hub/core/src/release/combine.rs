@@ -11,8 +11,9 @@ use serde_json::json;
 use super::early::Need;
 use super::goals::ClusterFacts;
 use super::input::{How, RENDERER_VERSION, RenderInput};
-use super::recipe::{Recipe, defaults};
-use super::variables::{Common, layers, needed_variables};
+use super::recipe::{Extra, Recipe, defaults};
+use super::sops;
+use super::variables::{Common, fill_optional, layers, needed_variables, optional_names};
 use crate::catalog::spec::BundleSpec;
 use crate::catalog::{Declared, Defect};
 use crate::select::Index;
@@ -69,9 +70,10 @@ impl Recipe {
                 shapes.insert((way, extras, Variables::default()), on);
                 continue;
             }
+            let optional = optional_names(needs.iter().map(|need| (&*need.name, need.has_default)));
             for cluster in on.iter().filter_map(|number| clusters.by_number.get(&number)) {
                 let names = needs.iter().map(|need| &*need.name);
-                let table = needed_variables(&layers, names, cluster);
+                let table = fill_optional(needed_variables(&layers, names, cluster), &optional);
                 if defects.len() < limits::DEFECTS_PER_BUNDLE_MAX {
                     defects.extend(unfit(&table, &needs).map(|what| {
                         let message = format!("cluster {}: {what}, which is needed to render", cluster.name);
@@ -97,10 +99,15 @@ impl Recipe {
             let needs = self.needs(way, &[]);
             shapes.extend(defaults(item, &needs).map(|table| ((way, Vec::new(), table), RoaringBitmap::new())));
         }
-        Ok(shapes
-            .into_iter()
-            .map(|(shape, clusters)| Combination { input: self.input(shape, tools), clusters })
-            .collect())
+        let combine = |(shape, clusters)| Combination { input: self.input(shape, tools), clusters };
+        let mut all: Vec<Combination> = shapes.into_iter().map(combine).collect();
+        for provider in &self.providers {
+            provider.add_to(&mut all, common, clusters, tools);
+        }
+        for one in &mut all {
+            one.input.digest = address(&one.input);
+        }
+        Ok(all)
     }
 
     /// Clusters by the way and the overrides that shape their rendering.
@@ -115,7 +122,7 @@ impl Recipe {
             }
         }
         for (at, over) in item.spec.overrides.iter().enumerate() {
-            if self.extras.get(at).is_none_or(|extra| extra.values.is_empty() && extra.patches.is_empty()) {
+            if self.extras.get(at).is_none_or(Extra::is_empty) {
                 continue;
             }
             let matched = index.select(&over.selector);
@@ -146,23 +153,32 @@ impl Recipe {
         let extras: Vec<_> = extras.iter().filter_map(|at| self.extras.get(*at)).collect();
         let mut how = way.how;
         if let How::Helm(helm) = &mut how {
-            helm.values.extend(extras.iter().map(|extra| extra.values.clone()).filter(|values| !values.is_empty()));
+            helm.values.extend(extras.iter().flat_map(|extra| extra.values.clone()));
+        }
+        let (mut files, mut additions) = (way.files, way.additions);
+        if matches!(how, How::Kustomize { .. }) {
+            for extra in &extras {
+                files.extend(extra.files.iter().cloned());
+                additions.extend(&extra.additions);
+            }
+            files.sort_by(|a, b| a.path.cmp(&b.path));
+            files.dedup();
         }
         let mut patches = self.patches.clone();
         patches.extend(extras.iter().flat_map(|extra| extra.patches.clone()));
-        let mut input = RenderInput {
+        RenderInput {
             digest: Digest::default(),
             bundle: self.bundle.clone(),
             path: self.path.clone(),
-            files: way.files,
+            files,
             settings: self.settings.clone(),
             how,
             patches,
             early,
             tools: tools.clone(),
-        };
-        input.digest = address(&input);
-        input
+            additions,
+            providers: Vec::new(),
+        }
     }
 }
 
@@ -170,12 +186,16 @@ impl Recipe {
 fn unfit<'a>(table: &'a Variables, needs: &'a BTreeSet<Need>) -> impl Iterator<Item = String> + 'a {
     needs.iter().filter_map(|need| match table.0.get(&need.name) {
         None => Some(format!("variable {} has no value", need.name)),
+        Some(value) if sops::in_text(value.text()) => {
+            Some(format!("SOPS ciphertext is not decrypted, so variable {} has no plain value", need.name))
+        }
         Some(value) => check_value(need.form, value).err().map(|bad| format!("variable {} {bad}", need.name)),
     })
 }
 
 fn address(input: &RenderInput) -> Digest {
-    let RenderInput { digest: _, bundle: _, path, files, settings, how, patches, early, tools } = input;
+    let RenderInput { digest: _, bundle: _, path, files, settings, how, patches, early, tools, additions, providers } =
+        input;
     let how = match how {
         How::Manifests => json!("manifests"),
         How::Kustomize { root } => json!({"kustomize": root, "version": tools.kustomize}),
@@ -183,7 +203,10 @@ fn address(input: &RenderInput) -> Digest {
     };
     let patched = (!patches.is_empty()).then_some(&tools.kustomize);
     let patches: Vec<String> = patches.iter().map(|patch| patch.digest.to_string()).collect();
-    let shape = json!([how, settings, path, patches, patched, early.0]);
+    let inflated = (!additions.inflations.is_empty()).then_some(&tools.helm);
+    let providers: Vec<_> =
+        providers.iter().map(|one| (&one.bundle, one.input.as_ref().map(|input| input.digest))).collect();
+    let shape = json!([how, settings, path, patches, patched, early.0, additions, inflated, providers]);
     let head = [&b"rendering"[..], &RENDERER_VERSION.to_be_bytes()].map(<[u8]>::to_vec);
     let shape = shape.to_string().into_bytes();
     let files = files.iter().flat_map(|file| [file.path.as_bytes(), file.id.as_bytes()]);

@@ -18,6 +18,8 @@ pub struct Need {
     pub name: String,
     /// The type that it must give.
     pub form: Form,
+    /// Whether the reference has its own default.
+    pub has_default: bool,
 }
 
 /// Variables that a bundle lists.
@@ -34,7 +36,7 @@ pub fn needs(values: &Json, listed: &Listed) -> Result<BTreeSet<Need>, String> {
     // Below a key of its own nothing means the name or the kind of an object.
     let wrapped = json!({"values": values});
     let uses = bind::uses(&wrapped, listed).map_err(|error| words(&error))?;
-    Ok(uses.into_iter().map(|one| Need { name: one.name, form: one.form }).collect())
+    Ok(uses.into_iter().map(|one| Need { name: one.name, form: one.form, has_default: one.has_default }).collect())
 }
 
 /// Binds a document of values.
@@ -42,9 +44,22 @@ pub fn needs(values: &Json, listed: &Listed) -> Result<BTreeSet<Need>, String> {
 /// # Errors
 /// A value is missing or gives another type than is asked for.
 pub fn bind(values: &Json, variables: &Variables, listed: &Listed) -> Result<Json, String> {
-    let wrapped = json!({"values": values});
+    let mut wrapped = json!({"values": values});
+    if bind::is_flux(listed) {
+        keep_escapes(&mut wrapped);
+    }
     let mut bound = bind::bind(&wrapped, variables, listed).map_err(|error| words(&error))?;
     Ok(bound.get_mut("values").map(Json::take).unwrap_or_default())
+}
+
+/// Adds a level of escaping, because the rendered objects are bound a second time.
+fn keep_escapes(value: &mut Json) {
+    match value {
+        Json::String(text) => *text = text.replace("$${", "$$${"),
+        Json::Array(items) => items.iter_mut().for_each(keep_escapes),
+        Json::Object(map) => map.values_mut().for_each(keep_escapes),
+        _ => {}
+    }
 }
 
 /// What a text needs, for example a file that a generator reads.

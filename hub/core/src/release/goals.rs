@@ -12,7 +12,8 @@ use super::health;
 use super::input::RenderInput;
 use super::meta::VariantMeta;
 use super::recipe::Recipe;
-use super::variables::{Common, Layers, layers, needed_variables};
+use super::sops;
+use super::variables::{Common, Layers, fill_optional, layers, needed_variables, optional_names};
 use super::wanted::Wanted;
 use crate::catalog::spec::{BundleSpec, RolloutPolicySpec};
 use crate::catalog::{Catalog, Declared, Defect, Guard, full_name};
@@ -340,8 +341,10 @@ impl One<'_> {
             tables.insert(Variables::default(), clusters.clone());
             return tables;
         }
+        let uses = meta.objects.iter().flat_map(|object| &object.uses);
+        let optional = optional_names(uses.map(|used| (&*used.name, used.has_default)));
         for cluster in clusters.iter().filter_map(|number| self.clusters.by_number.get(&number)) {
-            let table = needed_variables(layers, used.iter().copied(), cluster);
+            let table = fill_optional(needed_variables(layers, used.iter().copied(), cluster), &optional);
             tables.entry(table).or_default().insert(cluster.number);
         }
         tables
@@ -384,11 +387,13 @@ impl One<'_> {
 }
 
 fn problems(meta: &VariantMeta, table: &Variables) -> Vec<String> {
-    let mut found = Vec::new();
+    let encrypted = table.0.iter().filter(|(_, value)| sops::in_text(value.text()));
+    let mut found: Vec<String> = encrypted.map(|(name, _)| format!("variable {name} {}", sops::REFUSAL)).collect();
     for object in &meta.objects {
         for used in &object.uses {
             let name = used.name.clone();
             let problem = match table.0.get(&name) {
+                None if used.has_default => continue,
                 None => Problem::Missing(name),
                 Some(value) => match check_value(used.form, value) {
                     Ok(()) => continue,

@@ -1,5 +1,6 @@
 //! What one rendering is made from.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto_model::{Digest, Settings, Variables};
@@ -37,6 +38,103 @@ pub struct RenderInput {
     pub early: Variables,
     /// The programs that its address speaks of.
     pub tools: Tools,
+    /// Content that is put in place before a program runs.
+    pub additions: Additions,
+    /// The bundles whose CRDs a chart can see, each after its own dependencies.
+    pub providers: Vec<Provider>,
+}
+
+impl RenderInput {
+    /// Its own files and those of its providers.
+    pub fn all_files(&self) -> impl Iterator<Item = &InputFile> {
+        let providers = self.providers.iter().filter_map(|provider| provider.input.as_deref());
+        self.files.iter().chain(providers.flat_map(|input| &input.files))
+    }
+
+    /// The charts to fetch: origin, name of the credentials, and digest.
+    #[must_use]
+    pub fn archives(&self) -> Vec<(&Origin, Option<&str>, Digest)> {
+        let own = if let How::Helm(helm) = &self.how { Some(&helm.chart) } else { None };
+        let subcharts = self.additions.subcharts.iter().map(|one| &one.chart);
+        let inflated = self.additions.inflations.iter().map(|one| &one.helm.chart);
+        own.into_iter()
+            .chain(subcharts)
+            .chain(inflated)
+            .filter_map(|chart| match chart {
+                Chart::Archive { origin, credentials, digest } => Some((&**origin, credentials.as_deref(), *digest)),
+                Chart::Folder(_) => None,
+            })
+            .collect()
+    }
+}
+
+/// A bundle that a chart's bundle depends on.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Provider {
+    /// Its full name.
+    pub bundle: String,
+    /// `None` while it has a defect.
+    pub input: Option<Arc<RenderInput>>,
+}
+
+/// Content that is put in place before a program runs, so that the program fetches and starts nothing.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub struct Additions {
+    /// Pinned chart dependencies.
+    pub subcharts: Vec<Subchart>,
+    /// Entries of `helmCharts`.
+    pub inflations: Vec<Inflation>,
+    /// Remote bases, by URL.
+    pub bases: BTreeMap<String, Base>,
+    /// Folders of the components that overrides add.
+    pub components: Vec<String>,
+}
+
+impl Additions {
+    pub(super) fn extend(&mut self, other: &Self) {
+        fn add<T: Clone + PartialEq>(to: &mut Vec<T>, items: &[T]) {
+            for item in items {
+                if !to.contains(item) {
+                    to.push(item.clone());
+                }
+            }
+        }
+        add(&mut self.subcharts, &other.subcharts);
+        add(&mut self.inflations, &other.inflations);
+        add(&mut self.components, &other.components);
+        self.bases.extend(other.bases.clone());
+    }
+}
+
+/// A pinned dependency of a chart in the source.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Subchart {
+    /// The folder of the chart that declares it.
+    pub parent: String,
+    /// Its archive.
+    pub chart: Chart,
+}
+
+/// An entry of a kustomization's `helmCharts`.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Inflation {
+    /// The file of the kustomization.
+    pub kustomization: String,
+    /// The namespace of the release; `None` for the bundle's.
+    pub namespace: Option<String>,
+    /// The chart and its values.
+    pub helm: Helm,
+}
+
+/// The stored copy of a remote base.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Base {
+    /// The folder with all its files.
+    pub folder: String,
+    /// The file or folder that replaces the URL.
+    pub target: String,
+    /// The digest in `drover.lock`.
+    pub digest: String,
 }
 
 /// A file that is read.
@@ -80,6 +178,12 @@ pub struct Helm {
     pub kube_version: String,
     /// API versions that the chart finds beside those of that Kubernetes version.
     pub api_versions: Vec<String>,
+    /// Whether the bundle sets `lookup` itself, and so needs no note about it.
+    pub is_lookup_explicit: bool,
+    /// Whether to leave out `crds/`.
+    pub skip_crds: bool,
+    /// Whether to leave out hooks.
+    pub skip_hooks: bool,
 }
 
 /// Where a chart lies.

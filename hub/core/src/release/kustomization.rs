@@ -2,13 +2,16 @@
 //! and every file that they name. What is missing, lies elsewhere or would run a program is a
 //! defect with its line.
 
-use std::collections::BTreeSet;
+mod helm_charts;
 
-use proto_model::limits;
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::{bind, limits};
 use serde_json::Value as Json;
 
 use super::early::{self, Listed, Need};
-use super::input::InputFile;
+use super::input::{Additions, Base, InputFile};
+use super::remote::{RemoteBase, Remotes};
 use super::tree::{Found, Reader, join};
 use crate::catalog::Defect;
 use crate::snapshot::Snapshot;
@@ -26,16 +29,35 @@ pub(super) struct Closure {
     /// Content to read before this can be told whole.
     pub(super) asks: BTreeSet<String>,
     pub(super) defects: Vec<Defect>,
+    pub(super) additions: Additions,
+    pub(super) remotes: Remotes,
+    pub(super) looked: usize,
 }
 
 /// What the kustomization in a folder reads.
 pub(super) fn closure(root: &str, snapshot: &Snapshot, listed: &Listed) -> Closure {
     let reader = Reader::new(snapshot);
-    let mut walk = Walk { reader, listed, needs: BTreeSet::new(), done: BTreeSet::new(), way: Vec::new() };
+    let mut walk = Walk {
+        reader,
+        listed,
+        needs: BTreeSet::new(),
+        done: BTreeSet::new(),
+        way: Vec::new(),
+        namespace: None,
+        namespace_depth: 0,
+        inheriting: BTreeMap::new(),
+    };
     walk.folder(root, None);
     let Walk { mut reader, needs, .. } = walk;
     let (asks, defects) = (std::mem::take(&mut reader.asks), std::mem::take(&mut reader.defects));
-    Closure { files: reader.files(), needs, asks, defects }
+    let (additions, remotes) = (std::mem::take(&mut reader.additions), std::mem::take(&mut reader.remotes));
+    Closure { looked: reader.looked, files: reader.files(), needs, asks, defects, additions, remotes }
+}
+
+/// The files that the kustomization in a folder reads. The list can grow until the snapshot has the content of them all.
+#[must_use]
+pub fn base_files(root: &str, snapshot: &Snapshot) -> BTreeSet<String> {
+    closure(root, snapshot, &Listed::new()).files.into_iter().map(|file| file.path).collect()
 }
 
 struct Walk<'a> {
@@ -44,6 +66,12 @@ struct Walk<'a> {
     needs: BTreeSet<Need>,
     done: BTreeSet<String>,
     way: Vec<String>,
+    /// The `namespace` of the nearest kustomization on the way that has one.
+    namespace: Option<String>,
+    /// The length of `way` at that kustomization.
+    namespace_depth: usize,
+    /// Folders whose charts take their namespace from further up. Each chart is rendered for one namespace only.
+    inheriting: BTreeMap<String, Option<String>>,
 }
 
 /// Where something is named: the kustomization, its folder, the line.
@@ -75,6 +103,16 @@ impl Walk<'_> {
             let message = format!("{} is a base of bases, more than {max} deep; flatten them", shown(folder));
             let (file, line) = from.map_or((folder, 0), |place| (place.file, place.line));
             return self.reader.defect(file, line, &message);
+        }
+        if let Some(place) = from
+            && let Some(first) = self.inheriting.get(folder)
+        {
+            if *first != self.namespace {
+                let message =
+                    format!("the helmCharts of {} would get two namespaces; use one bundle for each", shown(folder));
+                self.reader.defect(place.file, place.line, &message);
+            }
+            self.inherit_namespace();
         }
         if !self.done.insert(folder.to_owned()) {
             return;
@@ -108,14 +146,24 @@ impl Walk<'_> {
                     return self.reader.defect(&file, 0, "is empty; write at least `resources: []`");
                 };
                 self.way.push(folder.to_owned());
+                let outer = (self.namespace.clone(), self.namespace_depth);
+                if let Some(namespace) = first.root.get("namespace").and_then(Node::text) {
+                    (self.namespace, self.namespace_depth) = (Some(namespace.to_owned()), self.way.len());
+                }
                 self.kustomization(&file, folder, &first.root);
+                (self.namespace, self.namespace_depth) = outer;
                 self.way.pop();
             }
         }
     }
 
+    fn inherit_namespace(&mut self) -> Option<String> {
+        let folders = self.way.iter().skip(self.namespace_depth);
+        self.inheriting.extend(folders.map(|folder| (folder.clone(), self.namespace.clone())));
+        self.namespace.clone()
+    }
+
     fn kustomization(&mut self, file: &str, folder: &str, root: &Node) {
-        self.refused(file, root);
         let at = |line| Place { file, folder, line };
         for (field, may) in [
             ("resources", May::Both),
@@ -124,21 +172,21 @@ impl Walk<'_> {
             ("crds", May::File),
             ("configurations", May::File),
         ] {
-            for entry in list(root, field) {
+            for entry in root.list(field) {
                 if let Some(path) = entry.text() {
                     self.entry(at(entry.line), path, may);
                 }
             }
         }
         for field in ["patchesStrategicMerge", "generators", "transformers", "validators"] {
-            for entry in list(root, field) {
+            for entry in root.list(field) {
                 if let Some(text) = entry.text() {
                     self.file_or_inline(at(entry.line), text, field);
                 }
             }
         }
         for field in ["patches", "patchesJson6902", "replacements"] {
-            for path in list(root, field).iter().filter_map(|entry| entry.get("path")) {
+            for path in root.list(field).iter().filter_map(|entry| entry.get("path")) {
                 if let Some(text) = path.text() {
                     self.entry(at(path.line), text, May::File);
                 }
@@ -150,20 +198,32 @@ impl Walk<'_> {
             self.entry(at(path.line), text, May::File);
         }
         self.generators(at(0), root);
+        self.helm_charts(at(0), root);
     }
 
-    /// What would need the network, or run a program.
-    fn refused(&mut self, file: &str, root: &Node) {
-        for field in ["helmCharts", "helmChartInflationGenerator", "helmGlobals"] {
-            if root.get(field).is_some() {
-                let line = root.line_at([field]);
-                let message = format!(
-                    "{field} would fetch and run Helm inside Kustomize, which is not carried out; make it a \
-                     bundle of its own with `render: {{helm: …}}`"
-                );
-                self.reader.defect(file, line, &message);
-            }
+    /// Follows a URL to the copy that `drover lock` stored.
+    fn remote(&mut self, place: Place<'_>, url: &str, may: May) {
+        let RemoteBase { folder, path, .. } = match RemoteBase::parse(url) {
+            Ok(base) => base,
+            Err(message) => return self.reader.defect(place.file, place.line, message),
+        };
+        self.reader.remotes.bases.insert(url.to_owned());
+        let digest = self.reader.lock().bases.get(url).map(|locked| locked.digest.clone());
+        let target = join(&folder, &path).filter(|target| self.reader.found(target) != Found::Nothing);
+        let (Some(digest), Some(target)) = (digest, target) else {
+            let message =
+                format!("{url} is remote and not pinned; run `drover lock`, and commit drover.lock and drover.vendor");
+            return self.reader.defect(place.file, place.line, &message);
+        };
+        if !self.reader.take_folder(&folder) {
+            return self.reader.defect(
+                place.file,
+                place.line,
+                "the remote bases have too many files; split the bundle",
+            );
         }
+        self.entry(Place { folder: "", ..place }, &target, may);
+        self.reader.additions.bases.insert(url.to_owned(), Base { folder, target, digest });
     }
 
     /// A path in a list of a kustomization.
@@ -182,11 +242,7 @@ impl Walk<'_> {
             (_, Found::Submodule) => {
                 refuse(self, &format!("{path} lies in a submodule, which is not read: copy what it holds"));
             }
-            (_, Found::Nothing) if is_remote(path) => {
-                let message =
-                    format!("{path} is remote: nothing is fetched while rendering; copy it into the repository");
-                refuse(self, &message);
-            }
+            (_, Found::Nothing) if is_remote(path) => self.remote(place, path, may),
             (None, Found::Nothing) => refuse(self, &format!("{path} leads out of the source")),
             (Some(_), Found::Nothing) => refuse(self, &format!("{path} does not exist")),
         }
@@ -244,13 +300,15 @@ impl Walk<'_> {
     fn generators(&mut self, place: Place<'_>, root: &Node) {
         let json: Json = root.to_json();
         match early::generator_needs(&json, self.listed) {
+            // Flux substitutes after the build, where `substitute: disabled` is visible.
+            _ if bind::is_flux(self.listed) => {}
             Ok(needs) => self.needs.extend(needs),
             Err(message) => self.reader.defect(place.file, 0, &message),
         }
         for field in ["configMapGenerator", "secretGenerator"] {
-            for one in list(root, field) {
-                let files = list(one, "files").iter().map(|entry| (entry, true));
-                let envs = list(one, "envs").iter().chain(one.get("env")).map(|entry| (entry, false));
+            for one in root.list(field) {
+                let files = one.list("files").iter().map(|entry| (entry, true));
+                let envs = one.list("envs").iter().chain(one.get("env")).map(|entry| (entry, false));
                 for (entry, is_named) in files.chain(envs) {
                     let Some(text) = entry.text() else { continue };
                     let path = if is_named { text.split_once('=').map_or(text, |(_, path)| path) } else { text };
@@ -264,7 +322,7 @@ impl Walk<'_> {
     fn generated(&mut self, place: Place<'_>, path: &str) {
         self.entry(place, path, May::File);
         let Some(target) = join(place.folder, path) else { return };
-        if self.listed.is_empty() || self.reader.found(&target) != Found::File {
+        if self.listed.is_empty() || bind::is_flux(self.listed) || self.reader.found(&target) != Found::File {
             return;
         }
         // What is no text has no variables.
@@ -276,13 +334,6 @@ impl Walk<'_> {
                 Err(message) => self.reader.defect(&target, 0, &message),
             }
         }
-    }
-}
-
-fn list<'n>(node: &'n Node, field: &str) -> &'n [Node] {
-    match node.get(field).map(|node| &node.data) {
-        Some(Data::List(items)) => items,
-        _ => &[],
     }
 }
 

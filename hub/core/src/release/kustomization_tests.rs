@@ -85,7 +85,7 @@ fn what_was_not_read_is_asked_for() {
 }
 
 #[test]
-fn remote_bases_are_refused_with_their_line() {
+fn unpinned_remote_bases_are_refused_with_their_line() {
     for remote in [
         "https://github.com/org/repo//base?ref=v1",
         "github.com/org/repo/base",
@@ -118,7 +118,7 @@ fn cycles_are_named() {
 }
 
 #[test]
-fn exec_plugins_and_helm_charts_are_refused() {
+fn exec_plugins_and_missing_charts_are_refused() {
     let plugin = "apiVersion: x/v1\nkind: X\nmetadata:\n  name: x\n  annotations:\n    \
                   config.kubernetes.io/function: |\n      exec: {path: ./run}\n";
     let files = [("k/kustomization.yaml", "generators:\n- g.yaml\n"), ("k/g.yaml", plugin)];
@@ -130,7 +130,7 @@ fn exec_plugins_and_helm_charts_are_refused() {
     assert_eq!(defects("k", &[("k/kustomization.yaml", &inline)]).len(), 1);
     let charts = "resources: []\nhelmCharts:\n- name: x\n";
     let found = defects("k", &[("k/kustomization.yaml", charts)]);
-    assert!(found[0].starts_with("k/kustomization.yaml:2: defect: helmCharts"), "{found:?}");
+    assert!(found[0].starts_with("k/kustomization.yaml:3: defect: helmCharts"), "{found:?}");
 }
 
 #[test]

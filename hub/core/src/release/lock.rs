@@ -2,6 +2,7 @@
 //! so that one commit always means one content.
 
 use core::net::IpAddr;
+use std::collections::BTreeMap;
 
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,19 @@ const KIND: &str = "Lock";
 pub struct Lock {
     /// In the order of the file.
     pub charts: Vec<Locked>,
+    /// Remote Kustomize bases, by URL.
+    pub bases: BTreeMap<String, LockedBase>,
+}
+
+/// A remote Kustomize base whose files are stored in the source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LockedBase {
+    /// The commit that was fetched; `None` for a single file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
+    /// `sha256:…` over the paths and contents of the stored files.
+    pub digest: String,
 }
 
 /// Where a chart comes from.
@@ -33,7 +47,7 @@ pub struct Origin {
     pub oci: Option<String>,
     /// Name of the chart.
     pub chart: String,
-    /// Its exact version.
+    /// Its version, or a range for a chart dependency or an entry of `helmCharts`.
     pub version: String,
 }
 
@@ -44,6 +58,8 @@ pub struct Locked {
     pub origin: Origin,
     /// SHA-256 of the archive.
     pub digest: Digest,
+    /// The exact version, if the origin names a range.
+    pub resolved: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -52,6 +68,8 @@ struct File {
     api_version: String,
     kind: String,
     charts: Vec<Entry>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    bases: BTreeMap<String, LockedBase>,
 }
 
 // `deny_unknown_fields` and `flatten` do not go together.
@@ -65,9 +83,33 @@ struct Entry {
     chart: String,
     version: String,
     digest: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    resolved: Option<String>,
 }
 
 impl Origin {
+    /// The origin of a chart dependency or of an entry of `helmCharts`. An empty version means the newest.
+    ///
+    /// # Errors
+    /// The URL or the name is not allowed.
+    pub(super) fn in_repository(url: &str, chart: &str, version: &str) -> Result<Self, &'static str> {
+        let (repo, oci) = if url.starts_with("oci://") { (None, Some(url.into())) } else { (Some(url.into()), None) };
+        // A bundle's own chart needs an exact version; every other rule applies here too.
+        let spec = HelmSpec { repo, oci, chart: chart.into(), version: Some("0".into()), ..HelmSpec::default() };
+        let origin = Self::of(&spec).ok().flatten();
+        let origin = origin.ok_or("needs a chart name and an https:// or oci:// repository URL without a login")?;
+        Ok(Self {
+            version: if version.is_empty() { "*".into() } else { version.replace(char::is_control, " ") },
+            ..origin
+        })
+    }
+
+    /// The URL of the repository or registry folder.
+    #[must_use]
+    pub fn url(&self) -> &str {
+        self.repo.as_deref().or(self.oci.as_deref()).unwrap_or_default()
+    }
+
     /// Where a bundle takes its chart from; `None` where it lies in the source itself.
     ///
     /// # Errors
@@ -134,7 +176,7 @@ impl Origin {
     /// The host that it lies on, in lower case, without a port.
     #[must_use]
     pub fn host(&self) -> String {
-        let url = self.repo.as_deref().or(self.oci.as_deref()).unwrap_or_default();
+        let url = self.url();
         let authority =
             url.split_once("://").map_or(url, |(_, rest)| rest).split(['/', '?', '#']).next().unwrap_or_default();
         let host = match authority.strip_prefix('[') {
@@ -147,7 +189,7 @@ impl Origin {
     /// It in words, for people.
     #[must_use]
     pub fn words(&self) -> String {
-        let place = self.repo.as_deref().or(self.oci.as_deref()).unwrap_or_default();
+        let place = self.url();
         format!("chart {} {} of {place}", self.chart, self.version)
     }
 }
@@ -177,11 +219,11 @@ impl Lock {
             let digest = entry.digest.strip_prefix("sha256:").and_then(|hex| hex.parse().ok());
             let digest =
                 digest.ok_or_else(|| (line, "digest is no sha256:… of 64 digits; run `drover lock`".into()))?;
-            let Entry { repo, oci, chart, version, .. } = entry;
-            Ok(Locked { origin: Origin { repo, oci, chart, version }, digest })
+            let Entry { repo, oci, chart, version, resolved, .. } = entry;
+            Ok(Locked { origin: Origin { repo, oci, chart, version }, digest, resolved })
         };
         let charts = file.charts.into_iter().enumerate().map(read).collect::<Result<_, (u32, String)>>()?;
-        Ok(Self { charts })
+        Ok(Self { charts, bases: file.bases })
     }
 
     /// The bytes of the file, one chart a line, in order.
@@ -194,11 +236,17 @@ impl Lock {
             text.push_str(" []");
         }
         text.push('\n');
-        for Locked { origin: Origin { repo, oci, chart, version }, digest } in charts {
+        for Locked { origin: Origin { repo, oci, chart, version }, digest, resolved } in charts {
             let digest = format!("sha256:{digest}");
-            let entry = Entry { repo, oci, chart, version, digest };
+            let entry = Entry { repo, oci, chart, version, digest, resolved };
             // Writing plain maps to memory has no way to fail. JSON is YAML.
             text += &format!("- {}\n", serde_json::to_string(&entry).unwrap_or_default());
+        }
+        if !self.bases.is_empty() {
+            text.push_str("bases:\n");
+        }
+        for (url, base) in &self.bases {
+            text += &format!("  {}: {}\n", serde_json::json!(url), serde_json::json!(base));
         }
         text
     }
@@ -227,8 +275,8 @@ mod tests {
             Origin::of(&spec(&text)).unwrap().unwrap()
         };
         let digest = Digest::of(b"chart");
-        let locked = |chart| Locked { origin: origin(chart), digest };
-        let lock = Lock { charts: vec![locked("b"), locked("a")] };
+        let locked = |chart| Locked { origin: origin(chart), digest, resolved: None };
+        let lock = Lock { charts: vec![locked("b"), locked("a")], ..Lock::default() };
         let text = lock.write();
         let again = Lock::read(text.as_bytes()).unwrap();
         assert_eq!(again.charts, [locked("a"), locked("b")]);

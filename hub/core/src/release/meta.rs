@@ -202,7 +202,7 @@ mod tests {
     fn names_bind_and_missing_namespaces_are_filled() {
         let settings = Settings {
             namespace: Some("shop".into()),
-            binds: [("tenant".to_owned(), Binds { identity: true })].into(),
+            binds: [("tenant".to_owned(), Binds { identity: true, flux: false })].into(),
             ..Settings::default()
         };
         let objects: Vec<Object> = [

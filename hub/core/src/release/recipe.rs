@@ -10,15 +10,17 @@ use serde_json::{Map, Value as Json};
 
 use super::chart;
 use super::early::{self, Listed, Need};
-use super::input::{Chart, Helm, How, InputFile};
+use super::input::{Additions, Chart, Helm, How, InputFile};
 use super::kustomization;
 use super::lock::{LOCK_FILE, Lock, Origin};
 use super::patch::{Patch, Room};
+use super::providers::ProviderRecipe;
+use super::remote::Remotes;
 use super::tree::{Found, Reader, below, join};
 use super::wanted::Rules;
-use crate::catalog::spec::{BundleSpec, HelmSpec};
+use crate::catalog::spec::{BundleSpec, HelmSpec, Override};
 use crate::catalog::{Declared, Defect, directory};
-use crate::snapshot::{Mode, Snapshot, is_declaration};
+use crate::snapshot::{Mode, Snapshot, is_vendored};
 use crate::yaml;
 
 /// What one bundle is rendered from.
@@ -38,12 +40,15 @@ pub struct Recipe {
     pub(super) patches: Vec<Arc<Patch>>,
     /// What each override adds to a rendering, in their order.
     pub(super) extras: Vec<Extra>,
+    /// The bundles whose CRDs its charts can see.
+    pub(super) providers: Vec<Arc<ProviderRecipe>>,
 }
 
 /// One way of turning files into objects.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Way {
     pub(super) how: How,
+    pub(super) additions: Additions,
     pub(super) files: Vec<InputFile>,
     /// Variables that the rendering itself needs.
     pub(super) needs: BTreeSet<Need>,
@@ -52,15 +57,24 @@ pub(super) struct Way {
 /// What an override adds to a rendering.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Extra {
-    pub(super) values: Map<String, Json>,
+    pub(super) values: Vec<Map<String, Json>>,
+    /// The files of its components.
+    pub(super) files: Vec<InputFile>,
+    pub(super) additions: Additions,
     pub(super) patches: Vec<Arc<Patch>>,
     pub(super) needs: BTreeSet<Need>,
+}
+
+impl Extra {
+    pub(super) fn is_empty(&self) -> bool {
+        self.values.is_empty() && self.patches.is_empty() && self.additions.components.is_empty()
+    }
 }
 
 impl Recipe {
     /// The files of all its ways.
     pub fn files(&self) -> impl Iterator<Item = &InputFile> {
-        self.ways.iter().flat_map(|way| &way.files)
+        self.ways.iter().flat_map(|way| &way.files).chain(self.extras.iter().flat_map(|extra| &extra.files))
     }
 
     /// Whether there is nothing that objects could come from.
@@ -85,6 +99,8 @@ pub(super) struct Made {
     pub(super) notes: Vec<Defect>,
     /// Paths that were looked at for its charts.
     pub(super) looked: usize,
+    pub(super) remotes: Remotes,
+    values_bytes: usize,
 }
 
 /// What a rendering is worked out from.
@@ -114,25 +130,93 @@ impl Maker<'_> {
         for (at, over) in item.spec.overrides.iter().enumerate() {
             let field = format!("spec.overrides.{at}");
             let patches = self.patches(&format!("{field}.patches"), &over.patches, &mut room, &mut made);
-            let needs = match early::needs(&Json::Object(over.values.clone()), &listed) {
-                Ok(needs) => needs,
-                Err(message) => {
-                    made.defects.push(item.defect(&format!("{field}.values"), message));
-                    BTreeSet::new()
-                }
-            };
-            let is_helm = |way: &Way| matches!(way.how, How::Helm(_));
-            if !over.values.is_empty() && !made.recipe.ways.iter().any(is_helm) && made.asks.is_empty() {
-                let message = "the override has values for Helm, and no chart is rendered";
-                made.defects.push(item.defect(&format!("{field}.values"), message));
-            }
-            made.recipe.extras.push(Extra { values: over.values.clone(), patches, needs });
+            let mut extra = Extra { patches, ..Extra::default() };
+            self.override_values(&field, over, &listed, &mut extra, &mut made);
+            self.override_components(&field, over, &listed, &mut extra, &mut made);
+            made.recipe.extras.push(extra);
         }
         // A bundle without anything of the kind is as one without overrides.
-        if made.recipe.extras.iter().all(|extra| extra.values.is_empty() && extra.patches.is_empty()) {
+        if made.recipe.extras.iter().all(Extra::is_empty) {
             made.recipe.extras.clear();
         }
         made
+    }
+
+    fn override_values(&self, field: &str, over: &Override, listed: &Listed, extra: &mut Extra, made: &mut Made) {
+        let mut reader = Reader::new(self.snapshot);
+        reader.values_bytes = made.values_bytes;
+        for (at, file) in over.values_files.iter().enumerate() {
+            match reader.values(&made.recipe.path, file) {
+                Some(layers) => extra.values.extend(layers),
+                None => {
+                    let message = format!("values file {file} does not exist; give its path from the bundle's folder");
+                    made.defects.push(self.item.defect(&format!("{field}.valuesFiles.{at}"), message));
+                }
+            }
+        }
+        made.values_bytes = reader.values_bytes;
+        made.asks.append(&mut reader.asks);
+        made.defects.append(&mut reader.defects);
+        extra.values.push(over.values.clone());
+        extra.values.retain(|values| !values.is_empty());
+        let field = format!("{field}.{}", if over.values.is_empty() { "valuesFiles" } else { "values" });
+        for values in &extra.values {
+            match early::needs(&Json::Object(values.clone()), listed) {
+                Ok(needs) => extra.needs.extend(needs),
+                Err(message) => made.defects.push(self.item.defect(&field, message)),
+            }
+        }
+        if !extra.values.is_empty() && !made.recipe.ways.iter().any(|way| matches!(way.how, How::Helm(_))) {
+            made.defects.push(self.item.defect(&field, "the override has values for Helm, and no chart is rendered"));
+        }
+    }
+
+    fn override_components(&self, field: &str, over: &Override, listed: &Listed, extra: &mut Extra, made: &mut Made) {
+        for (at, folder) in over.components.iter().enumerate() {
+            let field = format!("{field}.components.{at}");
+            if !made.recipe.ways.iter().any(|way| matches!(way.how, How::Kustomize { .. })) {
+                let message = "components need a kustomization; add a kustomization.yaml, or use patches";
+                return made.defects.push(self.item.defect(&field, message));
+            }
+            if let Way { how: How::Kustomize { root }, additions, files, needs } =
+                self.kustomize(&field, folder, listed, made)
+            {
+                extra.additions.extend(&additions);
+                extra.additions.components.push(root);
+                extra.files.extend(files);
+                extra.needs.extend(needs);
+            }
+        }
+    }
+
+    /// Applies the bundle's settings and the hub's rules to the charts that the bundle's files name.
+    fn configure(&self, mut additions: Additions, mut remotes: Remotes, made: &mut Made) -> Additions {
+        let render = self.item.spec.render.clone().unwrap_or_default();
+        let credentials_for = |origin: &Origin| {
+            let mut all = render.chart_credentials.iter();
+            let found = all.find(|(url, _)| url.trim_end_matches('/') == origin.url().trim_end_matches('/'));
+            found.map(|(_, name)| name.clone())
+        };
+        for (origin, credentials) in &mut remotes.charts {
+            *credentials = credentials_for(origin);
+        }
+        made.remotes.extend(remotes);
+        for helm in additions.inflations.iter_mut().map(|one| &mut one.helm) {
+            helm.api_versions.extend(render.api_versions.iter().cloned());
+            if helm.kube_version.is_empty() {
+                helm.kube_version = render.kube_version.as_deref().unwrap_or(self.rules.kube_version).into();
+            }
+        }
+        let inflated = additions.inflations.iter_mut().map(|one| &mut one.helm.chart);
+        for chart in additions.subcharts.iter_mut().map(|one| &mut one.chart).chain(inflated) {
+            let Chart::Archive { origin, credentials, .. } = chart else { continue };
+            *credentials = credentials_for(origin);
+            if origin.is_of_this_machine() && !self.rules.is_local {
+                let message = format!("{} is on the hub's own machine; serve it from another host", origin.words());
+                made.defects.push(self.item.defect("spec.path", message));
+            }
+        }
+        additions
     }
 
     /// The bundle's own way where a target takes it, and that of each target that has another.
@@ -195,7 +279,9 @@ impl Maker<'_> {
             if defect.file == root && defect.line == 0 { self.item.defect(field, defect.message) } else { defect }
         };
         made.defects.extend(closure.defects.into_iter().map(own));
-        Way { how: How::Kustomize { root }, files: closure.files, needs: closure.needs }
+        made.looked += closure.looked;
+        let additions = self.configure(closure.additions, closure.remotes, made);
+        Way { how: How::Kustomize { root }, additions, files: closure.files, needs: closure.needs }
     }
 
     fn helm(&self, spec: &HelmSpec, listed: &Listed, made: &mut Made) -> Way {
@@ -252,8 +338,12 @@ impl Maker<'_> {
             lookup: spec.lookup,
             kube_version: render.kube_version.unwrap_or_else(|| self.rules.kube_version.to_owned()),
             api_versions: render.api_versions,
+            is_lookup_explicit: self.item.lines.contains_key(&field("lookup")),
+            ..Helm::default()
         };
-        Way { how: How::Helm(Box::new(helm)), files: reader.files(), needs }
+        let additions =
+            self.configure(std::mem::take(&mut reader.additions), std::mem::take(&mut reader.remotes), made);
+        Way { how: How::Helm(Box::new(helm)), additions, files: reader.files(), needs }
     }
 
     fn folder_chart(&self, folder: &str, reader: &mut Reader<'_>, made: &mut Made) -> Chart {
@@ -369,7 +459,12 @@ impl Plain {
         for (file, entry) in below(maker.snapshot, path) {
             let Some(relative) = relative(file, path) else { continue };
             let beyond = is_beyond(file, path, maker.borders);
-            if beyond || is_declaration(file) || exclude.is_match(relative) || patches.contains(file) {
+            if beyond
+                || is_vendored(file)
+                || maker.snapshot.declares(file)
+                || exclude.is_match(relative)
+                || patches.contains(file)
+            {
                 continue;
             }
             let defect = |message: &str| {
@@ -407,12 +502,12 @@ impl Plain {
 const UNNAMED: &str =
     "its name is no UTF-8 text, has control characters, is too long, or no name for a file; rename or exclude it";
 
-fn relative<'a>(file: &'a str, path: &str) -> Option<&'a str> {
+pub(super) fn relative<'a>(file: &'a str, path: &str) -> Option<&'a str> {
     if path.is_empty() { Some(file) } else { file.strip_prefix(path)?.strip_prefix('/') }
 }
 
 /// Whether another bundle's path begins on the way from `path` down to the file.
-fn is_beyond(file: &str, path: &str, borders: &BTreeSet<String>) -> bool {
+pub(super) fn is_beyond(file: &str, path: &str, borders: &BTreeSet<String>) -> bool {
     let mut directory = file;
     while let Some((parent, _)) = directory.rsplit_once('/') {
         if parent == path {
@@ -426,7 +521,7 @@ fn is_beyond(file: &str, path: &str, borders: &BTreeSet<String>) -> bool {
     false
 }
 
-fn globset(globs: &[String]) -> Result<GlobSet, globset::Error> {
+pub(super) fn globset(globs: &[String]) -> Result<GlobSet, globset::Error> {
     let mut set = GlobSetBuilder::new();
     for glob in globs {
         set.add(GlobBuilder::new(glob).literal_separator(true).build()?);

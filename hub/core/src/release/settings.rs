@@ -1,6 +1,9 @@
 //! What of a bundle's declaration shapes what a spoke does.
 
+use std::collections::BTreeMap;
+
 use proto_model::Settings;
+use proto_model::bind::CLUSTER;
 use proto_model::variant::{Adopt, Binds, Dependency, Drift, Ignore, OnRemoval};
 
 use crate::catalog::spec::{self, BundleSpec};
@@ -10,13 +13,19 @@ use crate::catalog::{Declared, full_name, service_account};
 /// those are known.
 pub(super) fn settings(item: &Declared<BundleSpec>) -> Settings {
     let spec = &item.spec;
-    let binds = spec.variables.iter();
+    let flux = spec.variable_syntax == Some(spec::VariableSyntax::Flux);
+    let mut binds: BTreeMap<String, Binds> =
+        spec.variables.iter().map(|(name, one)| (name.clone(), Binds { identity: one.identity, flux })).collect();
+    if flux {
+        // Defaults and escapes apply even if no variable is listed, so one entry must carry the syntax.
+        binds.entry(CLUSTER.into()).or_insert(Binds { identity: false, flux });
+    }
     let depends_on =
         spec.depends_on.iter().map(|on| Dependency { bundle: full_name(&item.source, &on.bundle), until: on.until });
-    let needs_rules_2 = spec.drift == Drift::Strict || spec.take_over_helm_release.is_some();
+    let needs_rules_2 = flux || spec.drift == Drift::Strict || spec.take_over_helm_release.is_some();
     Settings {
         namespace: spec.namespace.clone(),
-        binds: binds.map(|(name, one)| (name.clone(), Binds { identity: one.identity })).collect(),
+        binds,
         depends_on: depends_on.collect(),
         drift: spec.drift,
         ignore: spec.ignore.iter().map(ignore).collect(),

@@ -4,10 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::limits;
+use serde_json::{Map, Value as Json};
 
-use super::input::InputFile;
+use super::input::{Additions, Chart, InputFile};
+use super::lock::{LOCK_FILE, Lock, Origin};
+use super::remote::Remotes;
+use super::sops;
 use crate::catalog::Defect;
 use crate::snapshot::{File, Mode, Snapshot};
+use crate::yaml;
 
 /// What stands at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,11 +37,26 @@ pub(super) struct Reader<'a> {
     pub(super) defects: Vec<Defect>,
     /// Paths that were looked at to take whole folders.
     pub(super) looked: usize,
+    pub(super) remotes: Remotes,
+    pub(super) additions: Additions,
+    lock: Option<Lock>,
+    /// Bytes of values files parsed so far, each counted as often as it is named.
+    pub(super) values_bytes: usize,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(snapshot: &'a Snapshot) -> Self {
-        Self { snapshot, files: BTreeMap::new(), asks: BTreeSet::new(), defects: Vec::new(), looked: 0 }
+        Self {
+            snapshot,
+            files: BTreeMap::new(),
+            asks: BTreeSet::new(),
+            defects: Vec::new(),
+            looked: 0,
+            remotes: Remotes::default(),
+            additions: Additions::default(),
+            lock: None,
+            values_bytes: 0,
+        }
     }
 
     /// What stands at a path; the empty one is the root.
@@ -110,6 +130,62 @@ impl<'a> Reader<'a> {
             self.asks.insert(path.to_owned());
         }
         None
+    }
+
+    /// The source's lock; empty if it is missing, invalid or not read yet.
+    pub(super) fn lock(&mut self) -> &Lock {
+        if self.lock.is_none()
+            && self.found(LOCK_FILE) == Found::File
+            && let Some(bytes) = self.content(LOCK_FILE)
+        {
+            match Lock::read(&bytes) {
+                Ok(lock) => self.lock = Some(lock),
+                Err((line, message)) => self.defect(LOCK_FILE, line, &message),
+            }
+        }
+        self.lock.get_or_insert_default()
+    }
+
+    /// Records that a chart is needed, and returns its archive if it is pinned.
+    pub(super) fn pinned_chart(&mut self, origin: &Origin) -> Option<Chart> {
+        self.remotes.add_chart(origin.clone(), None);
+        let locked = self.lock().charts.iter().find(|locked| locked.origin == *origin)?;
+        let version = locked.resolved.as_ref().unwrap_or(&origin.version).clone();
+        let origin = Box::new(Origin { version, ..origin.clone() });
+        Some(Chart::Archive { origin, credentials: None, digest: locked.digest })
+    }
+
+    /// The documents of a values file; `None` if there is no such file.
+    pub(super) fn values(&mut self, folder: &str, path: &str) -> Option<Vec<Map<String, Json>>> {
+        let file = join(folder, path).filter(|file| self.found(file) == Found::File)?;
+        self.take(&file);
+        let (bytes, mut layers) = (self.content(&file).unwrap_or_default(), Vec::new());
+        let max = limits::FILE_BYTES_MAX;
+        if self.values_bytes <= max {
+            match yaml::read_lenient(&bytes) {
+                Err(error) => self.defect(&file, error.line, &error.message),
+                Ok((documents, _)) => {
+                    for document in documents {
+                        self.values_bytes += document.root.length();
+                        match document.root.to_json() {
+                            values if sops::find(&values).is_some() => self.defect(&file, 0, sops::REFUSAL),
+                            Json::Object(values) => layers.push(values),
+                            Json::Null => {}
+                            _ => self.defect(&file, document.line, "is not a map; write values as `key: value`"),
+                        }
+                    }
+                }
+            }
+        }
+        if self.values_bytes > max {
+            self.defect(&file, 0, &format!("the bundle's values files exceed {max} bytes together; split the bundle"));
+        }
+        Some(layers)
+    }
+
+    /// The rest of each path that starts with a prefix.
+    pub(super) fn after(&self, prefix: &str) -> impl Iterator<Item = &str> {
+        self.snapshot.files.range(prefix.to_owned()..).map_while(move |(path, _)| path.strip_prefix(prefix))
     }
 
     /// Says what is wrong; beyond as many defects as are shown of a bundle there is nothing to say.

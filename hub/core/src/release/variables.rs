@@ -211,3 +211,20 @@ pub fn needed_variables<'n>(
 ) -> Variables {
     names.into_iter().filter_map(|name| Some((name.to_owned(), layers.value(name, cluster)?))).collect()
 }
+
+/// The names for which every reference has its own default, from pairs of a name and whether a reference has one.
+pub(super) fn optional_names<'n>(references: impl Iterator<Item = (&'n str, bool)>) -> Vec<&'n str> {
+    let mut names = BTreeMap::new();
+    for (name, has_default) in references {
+        *names.entry(name).or_insert(true) &= has_default;
+    }
+    names.into_iter().filter_map(|(name, optional)| optional.then_some(name)).collect()
+}
+
+/// Gives unset optional names the empty value, which selects the default of each reference.
+pub(super) fn fill_optional(mut table: Variables, optional: &[&str]) -> Variables {
+    for name in optional {
+        table.0.entry((*name).to_owned()).or_insert_with(|| Value::Text(String::new()));
+    }
+    table
+}

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::limits;
 
+use super::providers;
 use super::recipe::{Made, Maker, Recipe};
+use super::remote::Remotes;
 use super::settings::settings;
 use super::tree::below;
 use crate::catalog::spec::BundleSpec;
@@ -22,6 +24,8 @@ pub struct Wanted {
     pub defects: Vec<Defect>,
     /// Files to read before this is whole: they are to be read, and the question asked again.
     pub asks: BTreeSet<String>,
+    /// The remote content that the files of bundles name, for `drover lock`.
+    pub remotes: Remotes,
 }
 
 /// What the hub says of all bundles of a source.
@@ -92,6 +96,7 @@ impl Turns {
                     wanted.take(full, item, known, &mut room);
                 }
             }
+            providers::link(catalog, &mut wanted.recipes);
         }
         wanted
     }
@@ -103,6 +108,7 @@ impl Wanted {
             return self.hold(full, item.defect("spec.path", message));
         }
         let Some(made) = known.made else { return };
+        self.remotes.extend(made.remotes);
         self.defects.extend(made.notes.into_iter().map(Defect::shown));
         if let Some(first) = made.defects.first().cloned() {
             self.hold(full, first);

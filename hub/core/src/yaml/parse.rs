@@ -14,6 +14,8 @@ struct Reader<'a> {
     parser: Parser<'a, granit_parser::StrInput<'a>>,
     anchors: Anchors,
     budget: Budget,
+    /// The repeated keys so far; `None` if a repeated key is an error.
+    repeated: Option<Vec<Key>>,
 }
 
 /// A node with what it cost.
@@ -29,18 +31,19 @@ enum RawKey {
     Key { text: String, written: String },
 }
 
-pub(super) fn read(text: &str) -> Result<Vec<Document>, Error> {
+pub(super) fn read(text: &str, lenient: bool) -> Result<(Vec<Document>, Vec<Key>), Error> {
     let options = granit_parser::options! { emit_comments: false };
     let mut reader = Reader {
         parser: Parser::new_from_str_with_options(text, options),
         anchors: Anchors::new(),
         budget: Budget::new(),
+        repeated: lenient.then(Vec::new),
     };
     let mut documents = Vec::new();
     loop {
         let (event, _) = reader.next()?;
         match event {
-            Event::StreamEnd => return Ok(documents),
+            Event::StreamEnd => return Ok((documents, reader.repeated.unwrap_or_default())),
             Event::DocumentStart(..) => {
                 reader.anchors.clear();
                 let (event, span) = reader.next()?;
@@ -132,7 +135,7 @@ impl<'a> Reader<'a> {
             match key {
                 RawKey::Merge => entries.merge(value.node)?,
                 RawKey::Key { text, written } => {
-                    entries.insert(Key { line, text, written }, value.node)?;
+                    entries.insert(Key { line, text, written }, value.node, self.repeated.as_mut())?;
                 }
             }
         }
@@ -168,9 +171,13 @@ struct Entries {
 }
 
 impl Entries {
-    fn insert(&mut self, key: Key, value: Node) -> Result<(), Error> {
+    fn insert(&mut self, key: Key, value: Node, repeated: Option<&mut Vec<Key>>) -> Result<(), Error> {
         match self.at.get_mut(&key.text) {
-            Some((at, true)) => Err(twice(&key.text, key.line, self.list[*at].0.line)),
+            Some((at, true)) => {
+                repeated.ok_or_else(|| twice(&key.text, key.line, self.list[*at].0.line))?.push(key.clone());
+                self.list[*at] = (key, value);
+                Ok(())
+            }
             Some((at, written)) => {
                 *written = true;
                 self.list[*at] = (key, value);

@@ -102,6 +102,14 @@ impl Chart {
         })
     }
 
+    /// The files at or below a path in the chart and in each subchart.
+    pub(super) fn in_each(&self, path: &str) -> impl Iterator<Item = (&String, &Arc<[u8]>)> {
+        self.charts.keys().flat_map(move |folder| {
+            let prefix = join(folder, path);
+            self.files.range(prefix.clone()..).take_while(move |(path, _)| path.starts_with(&prefix))
+        })
+    }
+
     /// A defect in a file of the chart.
     pub(super) fn defect(&self, path: &str, line: u32, message: String) -> Defect {
         let holds =
@@ -194,14 +202,25 @@ impl Chart {
             for dependency in chart.dependencies.iter().filter(|one| !vendored.contains(&*one.name)) {
                 let name = &dependency.name;
                 let message = format!(
-                    "dependency {name} is not in charts/, and charts are not fetched while rendering; run \
-                     `helm dependency build` and commit charts/"
+                    "dependency {name} is not in charts/, and is not pinned; give it an https:// or oci:// \
+                     repository, run `drover lock` and commit drover.lock"
                 );
                 defects.push(self.defect(&chart.file, dependency.line, message));
             }
         }
         defects
     }
+}
+
+/// The names of the charts in a chart's `charts/`. [`Chart::of`] reports archives that cannot be read.
+pub(super) fn vendored_names(files: &Files, folder: &str) -> BTreeSet<String> {
+    let (charts, mut room) = (join(folder, "charts"), Room::default());
+    let names = below(files, &charts).filter_map(|(path, bytes)| match path.split_once('/') {
+        Some((child, "Chart.yaml")) => Some(declared(files, &join(&charts, child)).name),
+        None if path.ends_with(".tgz") => Some(declared(&unpack(bytes, &mut room).ok()?, "").name),
+        _ => None,
+    });
+    names.collect()
 }
 
 /// Reads what a chart says of itself, as far as it can be read; Helm says what is wrong with it.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_core::catalog::Defect;
+use hub_core::release::sops;
 use hub_core::yaml::{Data, Node};
 
 use super::graph::Kustomization;
@@ -41,6 +42,16 @@ pub(super) fn bind(all: &[Kustomization], files: &mut Files, early: &Early<'_>) 
         }
     }
     files.extend(bound);
+    if defects.is_empty() { Ok(()) } else { Err(defects) }
+}
+
+/// Refuses encrypted files that generators read, which names them better than the check of the output.
+pub(super) fn refuse_ciphertext(all: &[Kustomization], files: &Files) -> Result<(), Vec<Defect>> {
+    let named = all.iter().flat_map(|one| one.root_generators().flat_map(|generator| sources(one, generator)));
+    let is_encrypted =
+        |path: &String| files.get(path).is_some_and(|bytes| sops::in_text(&String::from_utf8_lossy(bytes)));
+    let paths = named.collect::<BTreeMap<_, _>>().into_keys();
+    let defects: Vec<Defect> = paths.filter(is_encrypted).map(|path| at_file(&path, sops::REFUSAL)).collect();
     if defects.is_empty() { Ok(()) } else { Err(defects) }
 }
 

@@ -3,13 +3,13 @@
 mod complaint;
 mod generators;
 mod graph;
-
-use std::sync::Arc;
+mod localize;
 
 use hub_core::catalog::Defect;
 use hub_core::release::RenderInput;
+use proto_model::bind::is_flux;
 
-use crate::content;
+use crate::content::{self, Read};
 use crate::document::Placed;
 use crate::early::Early;
 use crate::manifests::at_file;
@@ -26,7 +26,8 @@ pub(crate) fn objects(
     runs: Runs<'_>,
     input: &RenderInput,
     root: &str,
-    read: &impl Fn(&str) -> Option<Arc<[u8]>>,
+    read: Read<'_>,
+    notes: &mut Vec<Defect>,
 ) -> Result<Vec<Placed>, Unrendered> {
     let mut files = content::collect(input, read, |_| true)?;
     let Some(file) = graph::file_of(&files, root) else {
@@ -34,9 +35,13 @@ pub(crate) fn objects(
     };
     runs.programs.require(Tool::Kustomize, &file)?;
     let all = graph::kustomizations(&files, root);
-    if !input.early.0.is_empty() {
+    localize::verify_bases(input, &files)?;
+    generators::refuse_ciphertext(&all, &files)?;
+    if !input.early.0.is_empty() && !is_flux(&input.settings.binds) {
         generators::bind(&all, &mut files, &Early::of(&input.early))?;
     }
+    let charts = localize::render_charts(runs, input, read, notes)?;
+    localize::rewrite(input, root, charts, &mut files)?;
     let work = runs.programs.work().map_err(|failure| failed(Tool::Kustomize, &file, &failure))?;
     for (path, bytes) in &files {
         work.lay_out(path, bytes).map_err(|error| not_laid_out(path, Tool::Kustomize, &error))?;
@@ -46,7 +51,7 @@ pub(crate) fn objects(
     let printed = runs.run(Tool::Kustomize, input.tools.kustomize.as_deref(), &work, args);
     let printed = printed.map_err(|failure| {
         let Failure::Complaint(text) = &failure else { return failed(Tool::Kustomize, &file, &failure) };
-        let text = work.strip(text);
+        let text = localize::original_paths(&work.strip(text));
         let place = complaint::names(&text).into_iter().rev().find_map(|name| graph::find(&all, &files, name));
         let (file, line) = place.unwrap_or_else(|| (file.clone(), complaint::yaml_line(&text)));
         vec![Defect { line, ..at_file(&file, complaint::words(&text)) }].into()

@@ -79,6 +79,7 @@ pub struct Programs {
     helm: Mutex<Option<Found>>,
     kustomize: Mutex<Option<Found>>,
     enforced: OnceLock<Enforced>,
+    pub(crate) provided: crate::providers::Cache,
 }
 
 #[derive(Clone, Debug)]

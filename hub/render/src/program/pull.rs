@@ -215,7 +215,10 @@ fn distrust(origin: &Origin, access: Option<&Access>) -> String {
 }
 
 fn naming(origin: &Origin) -> String {
-    format!("`credentials: NAME` beside {}", if origin.repo.is_some() { "repo" } else { "oci" })
+    format!(
+        "`render.chartCredentials: {{URL: NAME}}` for a dependency or helmCharts, else write `credentials: NAME` beside {}",
+        if origin.repo.is_some() { "repo" } else { "oci" }
+    )
 }
 
 /// No server should send back what it was told, and none is trusted not to.

@@ -22,7 +22,7 @@ impl Batch {
     /// that goes beyond it are enough to see that it has too many.
     fn adds(&self, input: &RenderInput, sizes: &BTreeMap<String, u64>, bundle_max: u64) -> (u64, usize) {
         let (mut adds, mut own, mut ids) = (0, 0, BTreeSet::new());
-        for (count, file) in input.files.iter().enumerate() {
+        for (count, file) in input.all_files().enumerate() {
             if own > bundle_max {
                 return (adds, count);
             }
@@ -32,11 +32,11 @@ impl Batch {
                 adds += size;
             }
         }
-        (adds, input.files.len())
+        (adds, input.all_files().count())
     }
 
     fn take(&mut self, input: RenderInput, files: usize, bytes: u64) {
-        for file in input.files.iter().take(files) {
+        for file in input.all_files().take(files) {
             self.paths.insert(file.path.clone());
             self.held.insert(file.id.clone());
         }

@@ -146,7 +146,7 @@ impl Preparer {
         let mut prepared = Prepared { defects: defects.clone(), ..Prepared::clone(&last) };
         // The files are those of this head, so what was asked for of another one is not there.
         let known = |input: &RenderInput| {
-            input.files.iter().all(|file| snapshot.files.get(&file.path).is_some_and(|found| found.id == file.id))
+            input.all_files().all(|file| snapshot.files.get(&file.path).is_some_and(|found| found.id == file.id))
         };
         let missing: Vec<RenderInput> = missing.iter().filter(|input| known(input)).cloned().collect();
         self.renders.also(&missing);
@@ -292,7 +292,9 @@ fn inputs(
     let of_one = |(full, recipe): (&String, &Recipe)| {
         recipe.combinations(catalog.bundles.get(full)?, &common, clusters, tools).ok()
     };
-    recipes.iter().filter_map(of_one).flatten().map(|one| one.input).collect()
+    // A dependency may only lack variables of another source. The leader knows those, and asks for the right input.
+    let is_complete = |input: &RenderInput| input.providers.iter().all(|provider| provider.input.is_some());
+    recipes.iter().filter_map(of_one).flatten().map(|one| one.input).filter(is_complete).collect()
 }
 
 /// What these inputs are, and for which bundles.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures::future::join_all;
 use hub_core::catalog::Defect;
 use hub_core::release::lock::{LOCK_FILE, Origin};
-use hub_core::release::{Chart, How, RenderInput, Rendering};
+use hub_core::release::{RenderInput, Rendering};
 use hub_core::snapshot::Snapshot;
 use hub_render::{Rendered, Unrendered};
 use hub_store::Kind;
@@ -50,7 +50,7 @@ pub(super) struct Round {
     /// Bundles of which one combination ran out of time or memory, or has no chart: so would the others.
     stuck: Mutex<BTreeSet<String>>,
     /// Charts from elsewhere: each is asked for once, whatever comes of it.
-    charts: Mutex<BTreeMap<Fetch, Arc<OnceCell<Fetched>>>>,
+    charts: Mutex<BTreeMap<Vec<Fetch>, Arc<OnceCell<Fetched>>>>,
 }
 
 /// What is done about an input.
@@ -164,14 +164,15 @@ impl Part {
     /// Sees that the chart of an input is here; `None` where nobody wants it any more. Others that need it wait
     /// meanwhile, and take nobody's turn.
     async fn fetched(self: &Arc<Self>, input: &RenderInput) -> Option<Fetched> {
-        let How::Helm(helm) = &input.how else { return Some(Ok(())) };
-        let Chart::Archive { origin, credentials, digest } = &helm.chart else { return Some(Ok(())) };
+        let archives = input.archives();
+        let Some((origin, ..)) = archives.first() else { return Some(Ok(())) };
         let (looker, one) = (Arc::clone(self), input.clone());
         // Where it cannot be told, it is asked for.
         if spawn_blocking(move || (looker.means.is_here)(&one)).await.unwrap_or(false) {
             return Some(Ok(()));
         }
-        let chart = (Origin::clone(origin), credentials.clone(), *digest);
+        let chart =
+            archives.iter().map(|&(origin, name, digest)| (origin.clone(), name.map(str::to_owned), digest)).collect();
         let slot = Arc::clone(lock(&self.round.charts).entry(chart).or_default());
         let fetch = || async {
             let _place = self.fetches.enter(&origin.host()).await;
@@ -213,7 +214,7 @@ fn store(rendered: Rendered, bodies: &Bodies) -> Result<Rendering, String> {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use hub_core::release::Helm;
+    use hub_core::release::{Chart, Helm, How};
 
     use super::super::under_way::{Came, UnderWay};
     use super::*;

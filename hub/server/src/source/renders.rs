@@ -179,7 +179,7 @@ impl Renders {
 
     /// Begins to render these, whose files lie in the snapshot.
     async fn begin(&mut self, inputs: Vec<RenderInput>, snapshot: &Snapshot) -> Result<u64, String> {
-        let files = inputs.iter().flat_map(|input| input.files.iter().map(|file| file.path.clone())).collect();
+        let files = inputs.iter().flat_map(|input| input.all_files().map(|file| file.path.clone())).collect();
         let sizes = sizes(&self.mirror, snapshot, &files).await?;
         let digests: Vec<Digest> = inputs.iter().map(|input| input.digest).collect();
         let parts: Vec<(Batch, Snapshot)> =

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value as Json;
 
-use super::{Problem, kind_of};
+use super::{Problem, is_flux, kind_of};
 use crate::variant::Binds;
 
 /// The name by which a bundle lists `cluster.name` and `cluster.labels.x`.
@@ -80,6 +80,10 @@ pub(super) struct Reference {
     pub(super) range: Range<usize>,
     pub(super) name: String,
     pub(super) form: Form,
+    /// The part of the text that replaces the reference when there is no value.
+    pub(super) default: Option<Range<usize>>,
+    /// False for an escape, and for a default whose name the bundle does not list.
+    pub(super) is_listed: bool,
 }
 
 /// A scalar with at least one reference.
@@ -177,12 +181,12 @@ impl Walk<'_> {
     }
 
     fn check(&self, reference: &Reference, identity: bool, length: usize) -> Result<(), Problem> {
-        let Reference { range, name, form } = reference;
+        let Reference { range, name, form, .. } = reference;
         if *form != Form::Text && *range != (0..length) {
             return Err(Problem::NotAlone { name: name.clone(), form: *form });
         }
         let shapes_names = name == CLUSTER_NAME || self.binds.get(name).is_some_and(|binds| binds.identity);
-        if identity && !shapes_names {
+        if identity && !(shapes_names && reference.is_listed) {
             return Err(Problem::NotIdentity(name.clone()));
         }
         if identity && *form != Form::Text {
@@ -207,7 +211,8 @@ fn references(text: &[u8], binds: &BTreeMap<String, Binds>) -> Vec<Reference> {
     while let Some(offset) = text[at..].windows(2).position(|pair| pair == b"${") {
         let start = at + offset;
         at = start + 2;
-        if let Some(reference) = reference(text, start, binds) {
+        let flux = if is_flux(binds) { flux_reference(text, start, binds) } else { None };
+        if let Some(reference) = flux.or_else(|| reference(text, start, binds)) {
             at = reference.range.end;
             found.push(reference);
         }
@@ -231,7 +236,25 @@ fn reference(text: &[u8], start: usize, binds: &BTreeMap<String, Binds>) -> Opti
     };
     let name = std::str::from_utf8(name).ok()?;
     let range = start..start + 2 + length + tail;
-    is_listed(name, binds).then(|| Reference { range, name: name.to_owned(), form })
+    is_listed(name, binds).then(|| Reference { range, name: name.to_owned(), form, default: None, is_listed: true })
+}
+
+// The escape or the reference with a default whose `${` is at `start`.
+fn flux_reference(text: &[u8], start: usize, binds: &BTreeMap<String, Binds>) -> Option<Reference> {
+    let (rest, form) = (&text[start + 2..], Form::Text);
+    let (name, after) = rest.split_at(rest.iter().take_while(|byte| is_name_byte(**byte)).count());
+    let name = std::str::from_utf8(name).ok()?.to_owned();
+    if text[..start].ends_with(b"$") {
+        let (range, default) = (start - 1..start + 2, Some(start..start + 2));
+        return Some(Reference { range, name, form, default, is_listed: false });
+    }
+    let default = [":=", ":-", "="].iter().find_map(|operator| after.strip_prefix(operator.as_bytes()))?;
+    let from = text.len() - default.len();
+    // Stopping at the next reference keeps the scan linear. Nested references are not supported.
+    let end = (from..text.len()).find(|at| text[*at] == b'}' || text[*at..].starts_with(b"${"))?;
+    let is_listed = is_listed(&name, binds);
+    let is_valid = text[end] == b'}' && !name.is_empty();
+    is_valid.then_some(Reference { range: start..end + 1, name, form, default: Some(from..end), is_listed })
 }
 
 fn is_listed(name: &str, binds: &BTreeMap<String, Binds>) -> bool {

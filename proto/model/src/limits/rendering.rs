@@ -39,3 +39,13 @@ pub const CHART_DEPTH_MAX: usize = 10;
 /// Paths looked at to find the files of one chart and of those that it depends on, each folder counted
 /// for each.
 pub const CHART_LOOKED_PATHS_MAX: usize = 10 * CHART_FILES_MAX;
+/// Direct and indirect `dependsOn` bundles whose CRDs a chart sees.
+pub const CRD_PROVIDERS_MAX: usize = 64;
+/// Renderings whose CRDs are cached for the charts that depend on them.
+pub const CRD_CACHE_ENTRIES_MAX: usize = 1_024;
+/// Remote Kustomize bases of one source.
+pub const REMOTE_BASES_MAX: usize = 1_000;
+/// Entries of `helmCharts` in one kustomization and its bases.
+pub const KUSTOMIZE_CHARTS_MAX: usize = 64;
+/// How much of an unused file `lint` reads to tell whether it is a manifest, in bytes.
+pub const MANIFEST_SNIFF_BYTES_MAX: u64 = 64 * 1024;

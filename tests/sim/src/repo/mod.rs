@@ -227,10 +227,10 @@ pub(crate) fn full(name: &str) -> String {
 pub(crate) fn render(bundle: &Bundle, is_b: bool, bodies: &mut Bodies) -> Digest {
     let mut binds = BTreeMap::new();
     if bundle.items.values().any(|item| item.binds) {
-        binds.insert("site".to_owned(), Binds { identity: false });
+        binds.insert("site".to_owned(), Binds { identity: false, flux: false });
     }
     if bundle.items.keys().any(|key| key.is_sharded) {
-        binds.insert("shard".to_owned(), Binds { identity: true });
+        binds.insert("shard".to_owned(), Binds { identity: true, flux: false });
     }
     let depends_on = bundle.depends_on.iter().map(|name| Dependency { bundle: full(name), until: Until::Installed });
     let text = Ignore { kind: Some("ConfigMap".into()), fields: vec!["/data/text".into()], ..Ignore::default() };
