@@ -86,7 +86,12 @@ pub(crate) fn a_chart_that_asks_for_the_time() -> Result<()> {
 pub(crate) fn a_chart_that_looks_things_up() -> Result<()> {
     let text = "# lookup here is a comment\n{{/* and lookup here */}}\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: x}\ndata:\n  a: {{ lookup \
                 \"v1\" \"Secret\" \"\" \"x\" | toJson | quote }}\n";
-    Case::template(text).is_held(&programs()?, "app/templates/a.yaml", 7, "set `lookup: empty`")?;
+    Case::template(text).helm("app", |helm| helm.lookup = Lookup::Refuse).is_held(
+        &programs()?,
+        "app/templates/a.yaml",
+        7,
+        "set `lookup: empty`",
+    )?;
     let empty = Case::template(text).helm("app", |helm| helm.lookup = Lookup::Empty);
     let objects = manifests(&empty.render(&programs()?).map_err(words)?);
     ensure!(objects[0]["data"]["a"] == "{}", "{:#}", objects[0]);

@@ -58,7 +58,7 @@ pub(crate) fn a_link_out_of_the_tree() -> Result<()> {
 
 pub(crate) fn a_file_outside_of_the_folder() -> Result<()> {
     let programs = programs()?;
-    overlay("resources:\n- ../base/cm.yaml\n").is_held(&programs, "o/kustomization.yaml", 2, "is outside of")?;
+    ensure!(overlay("resources:\n- ../base/cm.yaml\n").render(&programs).is_ok(), "it is in the source");
     let defect = overlay("configMapGenerator:\n- name: a\n  files: [/etc/passwd]\n").defect(&programs)?;
     ensure!(defect.file == "o/kustomization.yaml" && defect.line == 3, "{defect}");
     Ok(())

@@ -15,7 +15,7 @@ use tests_tools::{Program, tools};
 use crate::case::programs;
 
 /// Serves a folder until the test's process ends.
-fn serve(folder: PathBuf) -> Result<String> {
+pub(crate) fn serve(folder: PathBuf) -> Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let url = format!("http://{}", listener.local_addr()?);
     thread::spawn(move || {
@@ -31,7 +31,7 @@ fn answer(mut stream: TcpStream, folder: &Path) -> std::io::Result<()> {
     let mut lines = BufReader::new(stream.try_clone()?).lines();
     let asked = lines.next().transpose()?.unwrap_or_default();
     while lines.next().transpose()?.is_some_and(|line| !line.is_empty()) {}
-    let name = asked.split(' ').nth(1).unwrap_or_default().trim_start_matches('/').to_owned();
+    let name = asked.split([' ', '?']).nth(1).unwrap_or_default().trim_start_matches('/').to_owned();
     match std::fs::read(folder.join(name)) {
         Ok(bytes) => {
             write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", bytes.len())?;
@@ -41,7 +41,7 @@ fn answer(mut stream: TcpStream, folder: &Path) -> std::io::Result<()> {
     }
 }
 
-fn helm(args: &[&str]) -> Result<()> {
+pub(crate) fn helm(args: &[&str]) -> Result<()> {
     let status =
         Command::new(tools::program(Program::Helm)?).args(args).stdout(std::process::Stdio::null()).status()?;
     ensure!(status.success(), "helm {args:?}");

@@ -10,6 +10,8 @@ mod case;
 mod charts;
 mod equal;
 mod limits;
+mod lock;
+mod repositories;
 mod sandbox;
 
 use std::process::ExitCode;
@@ -34,7 +36,7 @@ fn main() -> ExitCode {
     if let Some(code) = sandbox::spy_main() {
         return code;
     }
-    let trials = trials! {
+    let mut trials = trials! {
         equal:
             an_umbrella_chart_with_subcharts_and_conditions, an_operator_with_hooks_and_definitions, a_library_chart,
             a_chart_with_files_and_tpl, kustomize_overlays_with_generators_and_patches,
@@ -54,9 +56,14 @@ fn main() -> ExitCode {
         limits: a_document_of_100_megabytes, a_yaml_bomb_in_values, a_chart_that_loops_and_nobody_wants,
             a_file_that_is_too_large;
         charts: a_chart_of_a_repository_is_fetched_once, a_chart_with_other_bytes_than_pinned;
+        lock:
+            pins_chart_dependencies, keeps_a_range_until_update, follows_chart_lock, pins_kustomize_charts,
+            stores_remote_bases, parses_base_urls, a_hub_refuses_dependencies_on_its_own_machine;
+        repositories: too_many_bundles_for_a_cluster, helm_charts_equal_kustomize;
         sandbox:
             a_program_sees_nothing_but_its_input, a_killed_hub_leaves_no_program, a_program_that_is_missing,
             a_program_of_another_version, a_program_that_is_replaced, nothing_is_left_behind;
     };
+    trials.extend(repositories::trials());
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }

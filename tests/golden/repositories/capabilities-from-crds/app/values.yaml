@@ -1,0 +1,1 @@
+disabled: {enabled: false}

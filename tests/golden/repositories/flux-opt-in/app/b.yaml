@@ -1,0 +1,5 @@
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: script, labels: {kustomize.toolkit.fluxcd.io/substitute: disabled}}
+data:
+  a: ${SIZE}

@@ -1,0 +1,3 @@
+namespace: outer
+namePrefix: p-
+resources: [../base]

@@ -1,0 +1,2 @@
+namespace: other
+resources: [../base]

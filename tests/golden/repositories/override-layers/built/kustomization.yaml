@@ -1,0 +1,1 @@
+configMapGenerator: [{name: built, files: [a=../common/size], options: {disableNameSuffixHash: true}}]

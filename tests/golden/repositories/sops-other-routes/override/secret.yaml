@@ -1,0 +1,1 @@
+a: ENC[AES256_GCM,data:AAAA,iv:AAAA,tag:AAAA,type:str]

@@ -1,0 +1,180 @@
+//! `drover lock` against a local server with charts, a Git repository and plain files.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Error, Result, ensure};
+use hub_core::catalog::{Cache, parse};
+use hub_core::release::remote::RemoteBase;
+use hub_core::release::wanted;
+use hub_core::snapshot::{File, Mode, Snapshot};
+use tempfile::TempDir;
+
+use crate::charts::{helm, serve};
+use crate::repositories::{CLUSTER, bundle, check, config_map, renderer, write};
+
+struct Fixture {
+    source: PathBuf,
+    served: PathBuf,
+    url: String,
+    _folder: TempDir,
+}
+
+impl Fixture {
+    fn new() -> Result<Self> {
+        let folder = tempfile::tempdir()?;
+        let (source, served) = (folder.path().join("source"), folder.path().join("served"));
+        write(&source, "drover.yaml", CLUSTER)?;
+        write(&source, "app/drover.yaml", &bundle("app"))?;
+        let fixture = Self { source, url: serve(served.clone())?, served, _folder: folder };
+        fixture.publish("1.0.0")?;
+        Ok(fixture)
+    }
+
+    fn publish(&self, version: &str) -> Result<()> {
+        write(&self.served, "inner/Chart.yaml", &format!("apiVersion: v2\nname: inner\nversion: {version}\n"))?;
+        write(&self.served, "inner/templates/a.yaml", &config_map("{{ .Chart.Name }}", version))?;
+        let served = self.served.to_string_lossy();
+        helm(&["package", &format!("{served}/inner"), "-d", &served])?;
+        helm(&["repo", "index", &served, "--url", &self.url])
+    }
+
+    fn commit(&self, value: &str) -> Result<()> {
+        write(&self.served, "repo/common/a.yaml", &config_map("base", value))?;
+        for args in ["init -qb main", "add .", "commit -qm change", "update-server-info"] {
+            let mut git = Command::new("git");
+            git.current_dir(self.served.join("repo")).args(["-c", "user.name=t", "-c", "user.email=t@example.com"]);
+            ensure!(git.args(args.split(' ')).status()?.success(), "git {args}");
+        }
+        Ok(())
+    }
+
+    fn depend_on(&self, versions: &[&str]) -> Result<()> {
+        let mut chart = "apiVersion: v2\nname: app\nversion: 1.0.0\ndependencies:\n".to_owned();
+        for (at, version) in versions.iter().enumerate() {
+            chart += &format!("- {{name: inner, alias: d{at}, version: '{version}', repository: '{}'}}\n", self.url);
+        }
+        write(&self.source, "app/Chart.yaml", &chart)
+    }
+
+    fn lock(&self, update: bool) -> Result<Vec<String>> {
+        Ok(hub_render::offline::lock::lock(&self.source, update, &renderer()?).map_err(Error::msg)?.changes)
+    }
+
+    fn has(&self, name: &str, value: &str) -> Result<()> {
+        check(&self.source, &format!("object ConfigMap/{name} /data/a {value:?}"))
+    }
+}
+
+pub(crate) fn pins_chart_dependencies() -> Result<()> {
+    let fixture = Fixture::new()?;
+    fixture.depend_on(&["1.0.0"])?;
+    check(&fixture.source, "defect app/Chart.yaml:5: dependency inner is not in charts/, and is not pinned")?;
+    fixture.publish("2.0.0")?;
+    fixture.depend_on(&["1.0.0", "2.0.0"])?;
+    ensure!(fixture.lock(false)?.len() == 2);
+    fixture.has("d0", "1.0.0")?;
+    fixture.has("d1", "2.0.0")?;
+    write(&fixture.served, "inner/values.yaml", "republished: true")?;
+    fixture.publish("2.0.0")?;
+    check(&fixture.source, "defect has other bytes than drover.lock pins")?;
+    write(&fixture.source, "app/Chart.yaml", "broken: [")?;
+    ensure!(fixture.lock(false)?.is_empty(), "a syntax error must not drop pins");
+    Ok(())
+}
+
+pub(crate) fn keeps_a_range_until_update() -> Result<()> {
+    let fixture = Fixture::new()?;
+    fixture.depend_on(&["1.x.x"])?;
+    fixture.lock(false)?;
+    fixture.publish("1.1.0")?;
+    ensure!(fixture.lock(false)?.is_empty());
+    fixture.has("d0", "1.0.0")?;
+    fixture.lock(true)?;
+    fixture.has("d0", "1.1.0")
+}
+
+pub(crate) fn follows_chart_lock() -> Result<()> {
+    let fixture = Fixture::new()?;
+    fixture.publish("1.1.0")?;
+    fixture.depend_on(&["^1.0.0"])?;
+    write(&fixture.source, "app/Chart.lock", "dependencies: [{name: inner, version: 1.0.0}]")?;
+    fixture.lock(false)?;
+    fixture.has("d0", "1.0.0")?;
+    fixture.depend_on(&["^1.1.0"])?;
+    ensure!(fixture.lock(false).is_err(), "Chart.lock is outdated");
+    Ok(())
+}
+
+pub(crate) fn pins_kustomize_charts() -> Result<()> {
+    let fixture = Fixture::new()?;
+    write(
+        &fixture.source,
+        "app/kustomization.yaml",
+        &format!("helmCharts: [{{name: inner, repo: '{}'}}]", fixture.url),
+    )?;
+    check(&fixture.source, "defect is not pinned in drover.lock")?;
+    fixture.lock(false)?;
+    fixture.has("inner", "1.0.0")
+}
+
+pub(crate) fn stores_remote_bases() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let Fixture { source, served, url, .. } = &fixture;
+    let base =
+        format!("resources: [../common/a.yaml, '{url}/file.yaml']\nhelmCharts: [{{name: inner, repo: '{url}'}}]");
+    write(served, "repo/base/kustomization.yaml", &base)?;
+    write(served, "repo/unused.yaml", "")?;
+    write(served, "file.yaml", &config_map("file", "nested"))?;
+    fixture.commit("first")?;
+    let url = format!("{url}/repo/.git//base?ref=main");
+    write(source, "app/kustomization.yaml", &format!("resources: ['{url}']"))?;
+    check(source, "defect is remote and not pinned")?;
+    ensure!(fixture.lock(false)?.len() == 3 && fixture.lock(false)?.is_empty());
+    check(source, "object ConfigMap/base\nobject ConfigMap/file\nobject ConfigMap/inner")?;
+    let copy = source.join(RemoteBase::parse(&url).map_err(Error::msg)?.folder);
+    ensure!(!copy.join("unused.yaml").exists());
+    fixture.commit("second")?;
+    write(&copy, "common/a.yaml", &config_map("base", "edited"))?;
+    check(source, "defect does not match drover.lock")?;
+    fixture.lock(false)?;
+    fixture.has("base", "first")?;
+    fixture.lock(true)?;
+    fixture.has("base", "second")?;
+    write(source, "app/kustomization.yaml", "resources: []")?;
+    ensure!(fixture.lock(false)?.len() == 3 && !copy.exists());
+    Ok(())
+}
+
+pub(crate) fn parses_base_urls() -> Result<()> {
+    for (written, expected) in [
+        ("github.com/o/r/a/b?ref=v1", "https://github.com/o/r a/b v1"),
+        ("https://h.example/g/s/r//a?timeout=9&version=v1", "https://h.example/g/s/r a v1"),
+        ("git@h.example:o/r.git/a", "git@h.example:o/r.git a HEAD"),
+        ("ssh://git@h.example/g/s/r.git", "ssh://git@h.example/g/s/r.git  HEAD"),
+        ("https://h.example/o/p/_git/r/a", "https://h.example/o/p/_git/r a HEAD"),
+        ("https://h.example/v1/all.yaml", "https://h.example/v1/all.yaml all.yaml "),
+    ] {
+        let RemoteBase { url, path, reference, .. } = RemoteBase::parse(written).map_err(Error::msg)?;
+        ensure!(format!("{url} {path} {}", reference.unwrap_or_default()) == expected, "{written}");
+    }
+    for invalid in ["file:///a/b", "http://h/o/r", "https://u:p@h/o/r", "https://h/o/r//../a", "https://h/o/r?ref=-x"] {
+        ensure!(RemoteBase::parse(invalid).is_err(), "{invalid}");
+    }
+    Ok(())
+}
+
+pub(crate) fn a_hub_refuses_dependencies_on_its_own_machine() -> Result<()> {
+    let fixture = Fixture::new()?;
+    fixture.depend_on(&["1.0.0"])?;
+    fixture.lock(false)?;
+    let mut snapshot = Snapshot::default();
+    for path in ["drover.lock", "app/drover.yaml", "app/Chart.yaml"] {
+        let bytes = Some(fs::read(fixture.source.join(path))?.into());
+        snapshot.files.insert(path.into(), File { id: path.into(), mode: Mode::Regular, bytes });
+    }
+    let catalog = parse(&snapshot, "main", None, &mut Cache::default()).catalog;
+    ensure!(wanted(&catalog, &snapshot, "1.33".into()).held["main/app"].contains("the hub's own machine"));
+    Ok(())
+}
