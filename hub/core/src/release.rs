@@ -37,7 +37,8 @@ pub use goals::{
     BundleGoals, Checked, ClusterFacts, Goals, Inputs, Last, PairContent, Rendering, Renderings, goals, goals_after,
 };
 pub use input::{
-    Additions, Base, Chart, Helm, How, Inflation, InputFile, Provider, RENDERER_VERSION, RenderInput, Subchart,
+    Additions, Base, Chart, Helm, How, Inflation, InputFile, Instance, Provider, RENDERER_VERSION, RenderInput,
+    Subchart,
 };
 pub use kustomization::base_files;
 pub use meta::{ObjectMeta, VariantMeta};

@@ -5,6 +5,7 @@ mod content;
 mod discreet;
 pub mod document;
 mod early;
+mod generated;
 mod helm;
 mod hooks;
 mod kustomize;
@@ -22,6 +23,7 @@ mod side_by_side;
 mod unrendered;
 
 pub use charts::Charts;
+pub use generated::{Values as GeneratedValues, instantiate};
 pub use manifests::Rendered;
 pub use program::{Options, Programs, Tool, child_main};
 pub use renderer::{KUBE_VERSION, Renderer};

@@ -27,6 +27,8 @@ pub struct Rendered {
     pub meta: VariantMeta,
     /// What is worth knowing and holds nothing, such as tests that were left out.
     pub notes: Vec<Defect>,
+    /// The values that the placeholders in `objects` had in this run.
+    pub generated: crate::GeneratedValues,
 }
 
 /// Renders a bundle whose files are its objects; `read` gives the content of a file.
@@ -77,7 +79,7 @@ pub(crate) fn finish(
     let meta = VariantMeta::new(&input.settings, metas);
     let variant = meta.variant(&input.settings, Vec::new());
     let notes = notes.into_iter().take(limits::DEFECTS_MAX).map(Defect::shown).collect();
-    Ok(Rendered { variant, objects, meta, notes })
+    Ok(Rendered { variant, objects, meta, notes, generated: Default::default() })
 }
 
 /// What is wrong, as the bundle shows it.

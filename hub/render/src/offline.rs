@@ -189,7 +189,7 @@ impl Offline {
 
     /// Renders whatever the goals miss, or of one bundle alone, until they miss nothing of it.
     fn render_all(&mut self, snapshot: &Snapshot, only: Option<&str>, renderer: &Renderer) {
-        let mut renderings = Renderings::default();
+        let mut renderings = Renderings { is_preview: true, ..Renderings::default() };
         let tools = renderer.tools();
         loop {
             let common = self.common();

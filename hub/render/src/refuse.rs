@@ -6,10 +6,12 @@ use hub_core::release::sops;
 use hub_core::yaml::{Data, Node};
 use proto_model::assign::is_protected;
 use proto_model::bind::{BIND_ANNOTATION, STAMP_ANNOTATION};
+use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::wishes::{self, RECONCILE, REPLACE};
 use proto_model::{GroupKind, Wishes};
 
 use crate::document::Placed;
+use crate::generated::CERTIFICATE_REVISION;
 use crate::hooks::{HOOK, ORDER, SYNC_WAVE};
 use crate::lists;
 
@@ -77,6 +79,10 @@ fn annotation(one: &Placed, name: &str, value: &str) -> Option<String> {
         }
         // Looked at when hooks were mapped.
         HOOK => None,
+        CERTIFICATE_REVISION => None,
+        GENERATED if value == TEMPLATE && one.line == 0 => None,
+        wishes::WAIT_FOR_ENDPOINTS => (!matches!(value, "true" | "false"))
+            .then(|| format!("{words}: annotation {name} must be \"true\" or \"false\"")),
         STAMP_ANNOTATION => Some(format!("{words}: annotation {name} is Drover's own; leave it out")),
         RECONCILE => Some(hands_off(&words, name)),
         FLUX_RECONCILE if value.eq_ignore_ascii_case("disabled") => Some(hands_off(&words, name)),

@@ -25,10 +25,11 @@ impl Programs {
     ) -> Result<Rendered, Unrendered> {
         let runs = Runs { programs: self, is_wanted };
         let (mut defects, mut notes) = (Vec::new(), Vec::new());
+        let mut generated = crate::GeneratedValues::default();
         let rendered = match &input.how {
             How::Manifests => Ok(manifests::placed(input, &read, &mut defects)),
-            How::Kustomize { root } => kustomize::objects(runs, input, root, &read, &mut notes),
-            How::Helm(helm) => helm::objects(runs, input, helm, &read, &mut notes),
+            How::Kustomize { root } => kustomize::objects(runs, input, root, &read, &mut notes, &mut generated),
+            How::Helm(helm) => helm::objects(runs, input, helm, &read, &mut notes, &mut generated),
         };
         let placed = rendered.and_then(|placed| {
             // What could not be read cannot be patched.
@@ -38,7 +39,7 @@ impl Programs {
             patches::apply(runs, input, placed)
         });
         match placed {
-            Ok(placed) => Ok(manifests::finish(input, placed, defects, notes)?),
+            Ok(placed) => Ok(Rendered { generated, ..manifests::finish(input, placed, defects, notes)? }),
             Err(found) => {
                 // What is wrong for good is wrong whatever else is.
                 let passes = found.passes && defects.is_empty();

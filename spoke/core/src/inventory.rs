@@ -227,6 +227,7 @@ mod tests {
             former: Some(Former::Bundle("main/old".into())),
         };
         let inventory = Inventory {
+            hooks: Hooks::default(),
             installed: true,
             variant: Some(Digest::of(b"v")),
             account: Some(ServiceAccount { namespace: "shop".into(), name: "deployer".into() }),

@@ -38,8 +38,8 @@ fn a_fleet_is_upgraded_in_the_middle_of_a_rollout() -> Result<()> {
     upgrade.hub.fleet.use_programs(&upgrade.old);
     ensure!(upgrade.json(&["history", "web"])? == history, "the history changed; it was {history:#}");
     upgrade.ensure_audit_contains(&audit)?;
-    upgrade.wait_for_approval_hold()?;
     upgrade.hub.fleet.start_spoke("dark")?;
+    upgrade.wait_for_approval_hold()?;
     upgrade.approve(&second, "after the upgrade")?;
 
     let now = upgrade.workloads()?;

@@ -176,6 +176,7 @@ impl Recipe {
             patches,
             early,
             tools: tools.clone(),
+            instance: None,
             additions,
             providers: Vec::new(),
         }
@@ -194,8 +195,20 @@ fn unfit<'a>(table: &'a Variables, needs: &'a BTreeSet<Need>) -> impl Iterator<I
 }
 
 fn address(input: &RenderInput) -> Digest {
-    let RenderInput { digest: _, bundle: _, path, files, settings, how, patches, early, tools, additions, providers } =
-        input;
+    let RenderInput {
+        digest: _,
+        instance: _,
+        bundle: _,
+        path,
+        files,
+        settings,
+        how,
+        patches,
+        early,
+        tools,
+        additions,
+        providers,
+    } = input;
     let how = match how {
         How::Manifests => json!("manifests"),
         How::Kustomize { root } => json!({"kustomize": root, "version": tools.kustomize}),

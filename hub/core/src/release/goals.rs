@@ -112,6 +112,8 @@ pub struct Renderings {
     pub done: BTreeMap<Digest, Rendering>,
     /// With defects, which are told elsewhere.
     pub failed: BTreeSet<Digest>,
+    /// For `lint` and `plan`: goals keep the placeholders of generated values.
+    pub is_preview: bool,
 }
 
 /// What goals are made from.
@@ -161,7 +163,7 @@ pub fn goals_after(inputs: Inputs<'_>, hub: &Guard, last: Option<Last<'_>>) -> G
             continue;
         }
         let made = recipe.combinations(item, inputs.common, clusters, inputs.tools).and_then(|combinations| {
-            let Some(rendered) = rendered(combinations, inputs.renderings, full, &mut goals) else {
+            let Some(rendered) = rendered(combinations, clusters, inputs.renderings, full, &mut goals) else {
                 return Ok(None);
             };
             One { inputs, item, recipe, rendered, clusters }.goals(hub).map(Some)
@@ -180,6 +182,14 @@ pub fn goals_after(inputs: Inputs<'_>, hub: &Guard, last: Option<Last<'_>>) -> G
     }
     goals.await_successors(inputs.catalog);
     goals
+}
+
+impl Renderings {
+    /// The variant of an input whose chart generates values, and which therefore needs one more rendering for each cluster.
+    #[must_use]
+    pub fn template(&self, input: &RenderInput) -> Option<Digest> {
+        self.done.get(&input.digest).filter(|one| !self.is_preview && one.meta.is_template()).map(|one| one.variant)
+    }
 }
 
 impl Goals {
@@ -251,22 +261,35 @@ fn unseen_targets(item: &Declared<BundleSpec>, seen: &Index, unseen: &Index) -> 
 /// The renderings of all combinations; `None` where one is not there, which holds the bundle.
 fn rendered<'a>(
     combinations: Vec<Combination>,
+    known: Clusters<'_>,
     renderings: &'a Renderings,
     full: &str,
     goals: &mut Goals,
 ) -> Option<Vec<(&'a Rendering, RoaringBitmap)>> {
     let (mut found, mut whole) = (Vec::new(), true);
-    for Combination { input, clusters } in combinations {
-        if let Some(rendering) = renderings.done.get(&input.digest) {
-            found.push((rendering, clusters));
-            continue;
+    let mut take = |digest: Digest, input: &dyn Fn() -> RenderInput, clusters: RoaringBitmap| {
+        if let Some(rendering) = renderings.done.get(&digest) {
+            return found.push((rendering, clusters));
         }
         whole = false;
-        let has_failed = renderings.failed.contains(&input.digest);
+        let has_failed = renderings.failed.contains(&digest);
         let why = if has_failed { "it could not be rendered" } else { "it is being rendered" };
         goals.held.insert(full.to_owned(), why.into());
         if !has_failed {
-            goals.missing.push(input);
+            goals.missing.push(input());
+        }
+    };
+    for Combination { input, clusters } in combinations {
+        let Some(template) = renderings.template(&input) else {
+            take(input.digest, &|| input.clone(), clusters);
+            continue;
+        };
+        for cluster in clusters.iter().filter_map(|number| known.by_number.get(&number)) {
+            take(
+                input.digest_for(&cluster.name),
+                &|| input.for_cluster(&cluster.name, template),
+                [cluster.number].into(),
+            );
         }
     }
     whole.then_some(found)

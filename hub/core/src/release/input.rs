@@ -38,6 +38,8 @@ pub struct RenderInput {
     pub early: Variables,
     /// The programs that its address speaks of.
     pub tools: Tools,
+    /// Set where this fills in the generated values of one cluster.
+    pub instance: Option<Instance>,
     /// Content that is put in place before a program runs.
     pub additions: Additions,
     /// The bundles whose CRDs a chart can see, each after its own dependencies.
@@ -206,5 +208,31 @@ pub enum Chart {
 impl Default for Chart {
     fn default() -> Self {
         Self::Folder(String::new())
+    }
+}
+
+/// The rendering of a chart with generated values for one cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Instance {
+    /// Name of the cluster.
+    pub cluster: String,
+    /// The variant with placeholders.
+    pub template: Digest,
+    /// Earlier variants of the cluster, whose values are kept. They are not part of the input's digest.
+    pub previous: Vec<Digest>,
+}
+
+impl RenderInput {
+    /// The digest of [`Self::for_cluster`].
+    #[must_use]
+    pub fn digest_for(&self, cluster: &str) -> Digest {
+        Digest::of_parts([&b"instance"[..], &self.digest.0, self.bundle.as_bytes(), cluster.as_bytes()])
+    }
+
+    /// The input that fills this input's template for one cluster.
+    #[must_use]
+    pub fn for_cluster(&self, cluster: &str, template: Digest) -> Self {
+        let instance = Instance { cluster: cluster.to_owned(), template, previous: Vec::new() };
+        Self { digest: self.digest_for(cluster), instance: Some(instance), ..self.clone() }
     }
 }

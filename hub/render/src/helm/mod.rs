@@ -7,7 +7,6 @@ mod chart;
 mod complaint;
 mod ignore;
 mod scan;
-mod twice;
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -47,6 +46,7 @@ pub(crate) fn objects(
     helm: &Helm,
     read: Read<'_>,
     notes: &mut Vec<Defect>,
+    generated: &mut crate::GeneratedValues,
 ) -> Result<Vec<Placed>, Unrendered> {
     let place = match &helm.chart {
         Where::Folder(folder) => Place::Folder(folder.clone()),
@@ -92,12 +92,11 @@ pub(crate) fn objects(
         thread::sleep(CLOCK_STEP);
     }
     let again = run()?;
-    let objects = parse(&once, &chart, notes)?;
+    let mut objects = parse(&once, &chart, notes)?;
     notes.extend(capabilities.notes(&chart, &objects));
-    if once != again
-        && let Some(defect) = twice::difference(&objects, &parse(&again, &chart, &mut Vec::new())?)
-    {
-        return Err(vec![defect].into());
+    if once != again {
+        let second = parse(&again, &chart, &mut Vec::new())?;
+        notes.extend(crate::generated::mask(&mut objects, &second, generated).map_err(|defect| vec![defect])?);
     }
     Ok(objects)
 }

@@ -61,6 +61,7 @@ pub(super) fn render_charts(
     input: &RenderInput,
     read: Read<'_>,
     notes: &mut Vec<Defect>,
+    generated: &mut crate::GeneratedValues,
 ) -> Result<BTreeMap<String, String>, Unrendered> {
     let mut charts: BTreeMap<String, String> = BTreeMap::new();
     let version = runs.programs.kustomize_version().unwrap_or_default();
@@ -68,7 +69,7 @@ pub(super) fn render_charts(
     for inflation in &input.additions.inflations {
         let mut input = input.clone();
         input.settings.namespace = inflation.namespace.clone().or(input.settings.namespace);
-        let objects = helm::objects(runs, &input, &inflation.helm, read, notes)?;
+        let objects = helm::objects(runs, &input, &inflation.helm, read, notes, generated)?;
         charts
             .entry(inflation.kustomization.clone())
             .or_default()

@@ -28,6 +28,7 @@ pub(crate) fn objects(
     root: &str,
     read: Read<'_>,
     notes: &mut Vec<Defect>,
+    generated: &mut crate::GeneratedValues,
 ) -> Result<Vec<Placed>, Unrendered> {
     let mut files = content::collect(input, read, |_| true)?;
     let Some(file) = graph::file_of(&files, root) else {
@@ -40,7 +41,7 @@ pub(crate) fn objects(
     if !input.early.0.is_empty() && !is_flux(&input.settings.binds) {
         generators::bind(&all, &mut files, &Early::of(&input.early))?;
     }
-    let charts = localize::render_charts(runs, input, read, notes)?;
+    let charts = localize::render_charts(runs, input, read, notes, generated)?;
     localize::rewrite(input, root, charts, &mut files)?;
     let work = runs.programs.work().map_err(|failure| failed(Tool::Kustomize, &file, &failure))?;
     for (path, bytes) in &files {

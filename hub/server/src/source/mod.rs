@@ -2,6 +2,7 @@
 //! rendered, to the leader.
 
 mod batch;
+mod instances;
 mod manage;
 mod poke;
 mod prepare;

@@ -8,7 +8,9 @@ use std::time::Instant;
 
 use hub_core::catalog::{self, Catalog, Defect};
 use hub_core::fleet::Fleet;
-use hub_core::release::{self, ClusterFacts, Clusters, Common, Recipe, RenderInput, Renderings, Rules, Tools, Turns};
+use hub_core::release::{
+    self, ClusterFacts, Clusters, Combination, Common, Recipe, RenderInput, Renderings, Rules, Tools, Turns,
+};
 use hub_core::select::Index;
 use hub_core::snapshot::{Snapshot, is_declaration};
 use hub_store::Kind;
@@ -95,15 +97,25 @@ impl Preparer {
         empty(&mut snapshot);
         let tools = self.tools().await?;
         let clusters = expected(state.fleet(), &catalog);
-        let inputs = inputs(&catalog, &wanted.recipes, &clusters, &tools);
+        let combinations = combinations(&catalog, &wanted.recipes, &clusters, &tools);
+        let inputs: Vec<RenderInput> = combinations.iter().map(|one| one.input.clone()).collect();
         // Before anything that the head before still needs is given up.
         let catalog_digest = self.store_catalog(&catalog).await?;
-        let current: BTreeSet<Digest> = inputs.iter().map(|input| input.digest).collect();
+        let mut current: BTreeSet<Digest> = inputs.iter().map(|input| input.digest).collect();
         let before = self.head.as_ref().map(|head| &*head.prepared);
+        // A commit that leaves a template unchanged must not cancel the renderings of its clusters.
+        let unchanged =
+            before.iter().flat_map(|before| super::instances::inputs(&combinations, &clusters, &before.renderings));
+        current.extend(unchanged.map(|input| input.digest));
         self.renders.only(&current, before.map(|before| &*before.notes));
-        let needed = named(&inputs);
+        let mut needed = named(&inputs);
         let mut renderings = Renderings::default();
         self.renders.render(inputs, &snapshot, before.map(|before| &before.renderings), &mut renderings).await?;
+        // The leader asks for the clusters of templates that finish later.
+        let instances = super::instances::inputs(&combinations, &clusters, &renderings);
+        self.renders.also(&instances);
+        needed.extend(named(&instances));
+        self.renders.render(instances, &snapshot, before.map(|before| &before.renderings), &mut renderings).await?;
         let mut defects = tree.defects;
         defects.extend(parsed.defects);
         defects.extend(wanted.defects.iter().cloned());
@@ -279,12 +291,12 @@ fn expected(fleet: &Fleet, catalog: &Catalog) -> Vec<ClusterFacts> {
 }
 
 /// What these clusters need rendered. What a bundle lacks for it is said when goals are made.
-fn inputs(
+fn combinations(
     catalog: &Catalog,
     recipes: &BTreeMap<String, Recipe>,
     clusters: &[ClusterFacts],
     tools: &Tools,
-) -> Vec<RenderInput> {
+) -> Vec<Combination> {
     let index: Index = clusters.iter().map(|one| (one.number, &one.labels)).collect();
     let by_number = clusters.iter().map(|one| (one.number, one)).collect();
     let clusters = Clusters { index: &index, by_number: &by_number };
@@ -294,7 +306,7 @@ fn inputs(
     };
     // A dependency may only lack variables of another source. The leader knows those, and asks for the right input.
     let is_complete = |input: &RenderInput| input.providers.iter().all(|provider| provider.input.is_some());
-    recipes.iter().filter_map(of_one).flatten().map(|one| one.input).filter(is_complete).collect()
+    recipes.iter().filter_map(of_one).flatten().filter(|one| is_complete(&one.input)).collect()
 }
 
 /// What these inputs are, and for which bundles.

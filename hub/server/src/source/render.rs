@@ -75,8 +75,20 @@ impl Means {
             if !is_wanted() {
                 return None;
             }
-            hub.metrics.renderings.inc();
-            let became = match hub.renderer.render(input, |path| files.read(path).cloned(), &is_wanted) {
+            let run = || {
+                hub.metrics.renderings.inc();
+                hub.renderer.render(input, |path| files.read(path).cloned(), &is_wanted)
+            };
+            let rendered = match input.instance.as_ref().map(|instance| super::instances::load(instance, &hub.bodies)) {
+                None => run(),
+                Some(Some((template, previous))) => {
+                    hub_render::instantiate(input, &template, &previous, || Ok(run()?.generated))
+                }
+                Some(None) => {
+                    return Some(broke(input, "this replica is still fetching the cluster's generated values".into()));
+                }
+            };
+            let became = match rendered {
                 Ok(mut rendered) => {
                     let notes = std::mem::take(&mut rendered.notes);
                     let stored = store(rendered, &hub.bodies);

@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep_until;
 
 use super::batch::{Batch, batches};
+use super::instances::Latest;
 use super::render::{Became, Means, Part, Round, broke, bundle};
 use super::room::Room;
 use super::turns::Turns;
@@ -39,6 +40,7 @@ pub(super) struct Renders {
     noted: Option<BTreeMap<Digest, Vec<Defect>>>,
     under_way: UnderWay<Became>,
     shares: Shares,
+    latest: Latest,
     /// What came and was not handed over.
     fresh: Renderings,
     /// When the first of that came.
@@ -69,7 +71,20 @@ impl Renders {
         let (failed, waiting, under_way) = (BTreeMap::new(), Waiting::default(), UnderWay::default());
         let (fresh, since, trouble) = (Renderings::default(), None, None);
         let (noted, shares) = (None, Shares::default());
-        Self { hub, source, mirror, failed, waiting, noted, under_way, shares, fresh, since, trouble }
+        Self {
+            hub,
+            source,
+            mirror,
+            failed,
+            waiting,
+            noted,
+            under_way,
+            shares,
+            latest: Latest::default(),
+            fresh,
+            since,
+            trouble,
+        }
     }
 
     /// Another head counts, which needs these. What is known of all others is forgotten; but of notes those on
@@ -155,7 +170,7 @@ impl Renders {
         let (state, now) = (self.hub.state(), Instant::now());
         let before = |input: &RenderInput| before?.done.get(&input.digest).cloned();
         let (mut missing, mut seen) = (Vec::new(), BTreeSet::new());
-        for input in inputs {
+        for mut input in inputs {
             let digest = &input.digest;
             // Bundles may share one.
             let is_fresh = self.fresh.done.contains_key(digest) || self.fresh.failed.contains(digest);
@@ -171,6 +186,7 @@ impl Renders {
                 self.waiting.settled(digest);
                 renderings.done.insert(input.digest, rendering);
             } else if !is_tried {
+                self.latest.set_previous(&mut input, state.fleet(), &self.hub.bodies);
                 missing.push(input);
             }
         }
@@ -223,6 +239,7 @@ impl Renders {
                 if !notes.is_empty() {
                     self.noted.get_or_insert_default().insert(digest, notes);
                 }
+                self.latest.note(&input, rendering.variant);
                 self.fresh.done.insert(digest, rendering);
                 return;
             }

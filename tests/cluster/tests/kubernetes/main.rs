@@ -16,6 +16,7 @@ mod claims;
 mod declared;
 mod earlier;
 mod faults;
+mod generated;
 mod getting_started;
 mod gitea;
 mod health;

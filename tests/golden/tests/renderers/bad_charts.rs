@@ -68,19 +68,26 @@ fn config(value: &str) -> Case {
     ))
 }
 
+/// The value becomes a placeholder, so two renderings are equal and `plan` shows no change.
+fn is_masked(expression: &str, placeholder: &str) -> Result<()> {
+    let render = || config(expression).render(&programs()?).map_err(words);
+    let (first, second) = (render()?, render()?);
+    ensure!(first.variant == second.variant && first.meta.is_template());
+    let word = &first.objects[0].manifest()["stringData"]["word"];
+    ensure!(word == placeholder, "{word}");
+    Ok(())
+}
+
 pub(crate) fn a_chart_that_rolls_dice() -> Result<()> {
-    let words = "Secret x: /stringData/word differs between two renderings";
-    config("randAlphaNum 12").is_held(&programs()?, "app/templates/a.yaml", 0, words)
+    is_masked("randAlphaNum 12", "drover-generated-0000")
 }
 
 pub(crate) fn a_chart_that_makes_certificates() -> Result<()> {
-    let words = "/stringData/word differs between two renderings";
-    config("(genCA \"x\" 365).Cert").is_held(&programs()?, "app/templates/a.yaml", 0, words)
+    is_masked("(genCA \"x\" 365).Cert", "drover-certificate-0000\n")
 }
 
 pub(crate) fn a_chart_that_asks_for_the_time() -> Result<()> {
-    let words = "/stringData/word differs between two renderings";
-    config("now | unixEpoch").is_held(&programs()?, "app/templates/a.yaml", 0, words)
+    is_masked("now | unixEpoch", "drover-generated-0000")
 }
 
 pub(crate) fn a_chart_that_looks_things_up() -> Result<()> {

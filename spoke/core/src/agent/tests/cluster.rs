@@ -259,7 +259,7 @@ pub(super) fn live(identity: &Identity, thing: &Thing) -> Live {
         scaled: false,
         owns_replicas: false,
         manual_fields: Vec::new(),
-        hook_run: proto_model::object::annotation(&thing.manifest, proto_model::hook::RUN).map(str::to_owned),
+        hook_run: object::annotation(&thing.manifest, proto_model::hook::RUN).map(str::to_owned),
         joint: crate::managed::are_joint(&thing.manifest["metadata"]),
         changed_by: crate::rival::last_writer(&thing.manifest["metadata"]),
         has_status: identity.kind.kind == "Gadget",

@@ -1,0 +1,185 @@
+//! Fills a template with the generated values of one cluster.
+//!
+//! Each filled object records in an annotation where its values are, so the next release can read them back from the variant. That
+//! annotation and the inputs of [`Hole::key`] are a stored format: changing them would give every cluster new values.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use hub_core::release::{RenderInput, VariantMeta};
+use proto_model::generated::{GENERATED, KEEP_DATA};
+use proto_model::{Digest, Object, object};
+use serde_json::{Value as Json, json};
+
+use super::{CERTIFICATE, CERTIFICATE_REVISION, CHECKSUM, NUMBER_DIGITS, Text, VALUE, Values, child_pointer};
+use crate::manifests::{Rendered, at_file, held};
+use crate::unrendered::Unrendered;
+
+/// In the annotation: the key of a value, the pointer of its field, and its byte range in the field's decoded text.
+type Location = (String, String, usize, usize);
+
+/// A placeholder in a field.
+struct Hole {
+    number: usize,
+    is_certificate: bool,
+    range: Range<usize>,
+    /// Identifies the place across releases: the object, the field and the word before the value.
+    key: String,
+}
+
+/// A string field with placeholders.
+struct Field {
+    pointer: String,
+    text: Text,
+    holes: Vec<Hole>,
+}
+
+/// The variant of one cluster. `previous` holds the objects of its earlier variants, the most authoritative first. `generate` runs Helm,
+/// and is called only if they lack a value.
+///
+/// # Errors
+/// Those of `generate`, or a filled object is invalid.
+pub fn instantiate(
+    input: &RenderInput,
+    template: &[Object],
+    previous: &[Object],
+    generate: impl FnOnce() -> Result<Values, Unrendered>,
+) -> Result<Rendered, Unrendered> {
+    let defect = |message: String| Unrendered::from(held(input, vec![at_file(&input.path, message)]));
+    let manifests = template.iter().map(Object::manifest).enumerate();
+    let marked = manifests.filter(|(_, manifest)| object::annotation(manifest, GENERATED).is_some());
+    let mut marked: Vec<(usize, Vec<Field>, Json)> = marked.map(|(at, one)| (at, fields(&one), one)).collect();
+
+    let holes: Vec<&Hole> = marked.iter().flat_map(|(_, fields, _)| fields).flat_map(|field| &field.holes).collect();
+    let mut values = kept_values(&holes, previous);
+    if holes.iter().any(|hole| !values.contains_key(&hole.number)) {
+        let Values(fresh) = generate()?;
+        for hole in holes {
+            let message =
+                "the chart generates a different number of values each time; set them explicitly in its values";
+            let value = fresh.get(hole.number).ok_or_else(|| defect(message.into()))?;
+            values.entry(hole.number).or_insert_with(|| value.clone());
+        }
+    }
+    marked.iter_mut().for_each(|(_, fields, manifest)| fill(manifest, fields, &values));
+
+    let data = marked.iter().flat_map(|(.., manifest)| ["data", "stringData"].map(|key| manifest.get(key).cloned()));
+    // Short enough for a label.
+    let checksum = Digest::of_json(&data.flatten().collect()).to_string()[..40].to_owned();
+    let mut objects = template.to_vec();
+    for (at, fields, mut manifest) in marked {
+        for field in fields.iter().filter(|field| field.text.plain == CHECKSUM) {
+            set(&mut manifest, &field.pointer, checksum.clone());
+        }
+        objects[at] = Object::new(&manifest).map_err(|bad| defect(format!("an object with generated values {bad}")))?;
+    }
+    let meta = VariantMeta::of(&input.settings, &objects).map_err(|error| defect(error.to_string()))?;
+    let variant = meta.variant(&input.settings, Vec::new());
+    Ok(Rendered { variant, objects, meta, notes: Vec::new(), generated: Values::default() })
+}
+
+/// The values that earlier variants have, by number. Certificates sign each other, so they are kept only if all of them are there.
+fn kept_values(holes: &[&Hole], previous: &[Object]) -> BTreeMap<usize, String> {
+    let mut stored = BTreeMap::new();
+    for manifest in previous.iter().map(Object::manifest) {
+        let locations = object::annotation(&manifest, GENERATED).and_then(|text| serde_json::from_str(text).ok());
+        let locations: Vec<Location> = locations.unwrap_or_default();
+        for (key, pointer, start, end) in locations {
+            let text = manifest.pointer(&pointer).and_then(Json::as_str).unwrap_or_default();
+            if let Some(value) = Text::read(kind(&manifest), &pointer, text).plain.get(start..end) {
+                stored.entry(key).or_insert_with(|| value.to_owned());
+            }
+        }
+    }
+    let kept = holes.iter().rev().filter_map(|hole| Some((hole.number, stored.get(&hole.key)?.clone())));
+    let mut values: BTreeMap<usize, String> = kept.collect();
+    let certificates: Vec<usize> = holes.iter().filter(|hole| hole.is_certificate).map(|hole| hole.number).collect();
+    if !certificates.iter().all(|number| values.contains_key(number)) {
+        values.retain(|number, _| !certificates.contains(number));
+    }
+    values
+}
+
+fn fill(manifest: &mut Json, fields: &[Field], values: &BTreeMap<usize, String>) {
+    let (mut locations, mut keep): (Vec<Location>, Vec<&str>) = Default::default();
+    for Field { pointer, text, holes } in fields {
+        let (mut filled, mut copied) = (String::new(), 0);
+        for hole in holes {
+            let value = values.get(&hole.number).map_or("", String::as_str);
+            filled.push_str(&text.plain[copied..hole.range.start]);
+            locations.push((hole.key.clone(), pointer.clone(), filled.len(), filled.len() + value.len()));
+            filled.push_str(value);
+            copied = hole.range.end;
+            if kind(manifest) == "Secret" && !hole.is_certificate && hole.range.len() == text.plain.trim().len() {
+                keep.extend(pointer.strip_prefix("/data/").or_else(|| pointer.strip_prefix("/stringData/")));
+            }
+        }
+        filled.push_str(&text.plain[copied..]);
+        set(manifest, pointer, text.encode(filled));
+    }
+    let annotations = &mut manifest["metadata"]["annotations"];
+    annotations[GENERATED] = json!(locations).to_string().into();
+    if !keep.is_empty() {
+        annotations[KEEP_DATA] = keep.join(",").into();
+    }
+}
+
+fn fields(manifest: &Json) -> Vec<Field> {
+    let metadata = &manifest["metadata"];
+    let object = json!([manifest["kind"], metadata["namespace"], metadata["name"]]).to_string();
+    let revision = object::annotation(manifest, CERTIFICATE_REVISION).unwrap_or_default();
+    let mut found = Vec::new();
+    let mut pending = vec![(String::new(), object, manifest)];
+    // `place` is like `pointer`, but names list items where it can, so that it survives an insertion.
+    while let Some((pointer, place, value)) = pending.pop() {
+        match value {
+            Json::Object(map) => pending.extend(map.iter().map(|(key, value)| {
+                let name = if key == "stringData" { "data" } else { key };
+                (child_pointer(&pointer, key), child_pointer(&place, name), value)
+            })),
+            Json::Array(items) => pending.extend(items.iter().enumerate().map(|(at, item)| {
+                let name = item["name"].as_str().filter(|name| !name.contains(VALUE));
+                (format!("{pointer}/{at}"), child_pointer(&place, name.unwrap_or(&at.to_string())), item)
+            })),
+            Json::String(stored) => {
+                let text = Text::read(kind(manifest), &pointer, stored);
+                let holes = holes(&text.plain, &place, revision);
+                if !holes.is_empty() || text.plain == CHECKSUM {
+                    found.push(Field { pointer, text, holes });
+                }
+            }
+            _ => {}
+        }
+    }
+    found.sort_by(|one, other| one.pointer.cmp(&other.pointer));
+    found
+}
+
+fn holes(text: &str, place: &str, certificate_revision: &str) -> Vec<Hole> {
+    let mut starts: Vec<(usize, &str)> = text.match_indices(VALUE).chain(text.match_indices(CERTIFICATE)).collect();
+    starts.sort_unstable();
+    let (mut holes, mut seen, mut after) = (Vec::new(), BTreeMap::<&str, u32>::new(), 0);
+    for (start, prefix) in starts {
+        let end = start + prefix.len() + NUMBER_DIGITS;
+        let Some(number) = text.get(start + prefix.len()..end).and_then(|digits| digits.parse().ok()) else { continue };
+        let words = text[after..start].rsplit(|letter: char| !letter.is_alphanumeric() && !"_-.".contains(letter));
+        let label = words.into_iter().find(|word| !word.is_empty()).unwrap_or_default();
+        let occurrence = *seen.entry(label).and_modify(|count| *count += 1).or_default();
+        let is_certificate = prefix == CERTIFICATE;
+        let revision = if is_certificate { certificate_revision } else { "" };
+        let key = Digest::of_json(&json!([place, label, occurrence, revision])).short();
+        holes.push(Hole { number, is_certificate, range: start..end, key });
+        after = end;
+    }
+    holes
+}
+
+fn kind(manifest: &Json) -> &str {
+    manifest["kind"].as_str().unwrap_or_default()
+}
+
+fn set(manifest: &mut Json, pointer: &str, text: String) {
+    if let Some(field) = manifest.pointer_mut(pointer) {
+        *field = text.into();
+    }
+}

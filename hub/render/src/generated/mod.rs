@@ -1,0 +1,58 @@
+//! Values that a chart generates: passwords, keys, certificates and timestamps.
+//!
+//! A chart is rendered twice, and [`mask`] replaces what differs with numbered placeholders. The result is a *template*: it is the
+//! same for every run, so `lint` and `plan` use it, and it is never assigned. [`instantiate`] fills a template for one cluster, with
+//! the values of that cluster's previous variant. Helm runs again only for values that the cluster does not have yet.
+
+mod fill;
+mod mask;
+#[cfg(test)]
+mod tests;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
+pub use fill::instantiate;
+pub(crate) use mask::mask;
+
+/// Placeholders. The first two are followed by the number of the value.
+const VALUE: &str = "drover-generated-";
+const CERTIFICATE: &str = "drover-certificate-";
+const CHECKSUM: &str = "drover-checksum";
+const NUMBER_DIGITS: usize = 4;
+
+/// Changing this annotation on an object replaces the bundle's generated certificates.
+pub(crate) const CERTIFICATE_REVISION: &str = "drover.dev/certificate-revision";
+
+/// The values of one run of Helm, by the number of their placeholder.
+#[derive(Clone, Default)]
+pub struct Values(Vec<String>);
+
+impl std::fmt::Debug for Values {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} generated values", self.0.len())
+    }
+}
+
+/// The text of a string field. Base64 is decoded, so that a password is recognised wherever it appears.
+struct Text {
+    plain: String,
+    is_base64: bool,
+}
+
+impl Text {
+    fn read(kind: &str, pointer: &str, stored: &str) -> Self {
+        let may_be_base64 = kind == "Secret" && pointer.starts_with("/data/") || pointer.ends_with("/caBundle");
+        let decoded = may_be_base64.then(|| String::from_utf8(STANDARD.decode(stored.trim()).ok()?).ok()).flatten();
+        Self { is_base64: decoded.is_some(), plain: decoded.unwrap_or_else(|| stored.to_owned()) }
+    }
+
+    /// Other text in the same encoding.
+    fn encode(&self, plain: String) -> String {
+        if self.is_base64 { STANDARD.encode(plain) } else { plain }
+    }
+}
+
+fn child_pointer(pointer: &str, key: &str) -> String {
+    format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
+}
