@@ -80,7 +80,7 @@ fn flux_form(text: &str, listed: &Listed) -> Option<String> {
     text.split("${").zip(text.split("${").skip(1)).find_map(|(before, reference)| {
         let (name, rest) = reference.split_at(reference.find(['}', '|', ':', '=', '/', '%', '#', '^', ','])?);
         let has_default = [":=", ":-", "="].iter().any(|operator| rest.starts_with(operator)) && rest.contains('}');
-        if !listed.contains_key(name) {
+        if name == bind::CLUSTER || !listed.contains_key(name) {
             None
         } else if before.ends_with('$') {
             (!is_flux).then(|| format!("$${{{name}}} is not an escape; {OPT_IN}"))

@@ -5,4 +5,4 @@ spec:
   group: disabled.example
   scope: Namespaced
   names: {kind: Thing, plural: things}
-  versions: [{name: v1, served: true}]
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
