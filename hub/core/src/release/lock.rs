@@ -13,6 +13,8 @@ use crate::yaml;
 /// The path of the lock, relative to the source's path.
 pub const LOCK_FILE: &str = "drover.lock";
 const API_VERSION: &str = "drover.dev/v1alpha1";
+/// Adds resolved version ranges and remote bases. A lock without them keeps the first version, which older releases read.
+const API_VERSION_2: &str = "drover.dev/v1alpha2";
 const KIND: &str = "Lock";
 
 /// Charts that are taken from elsewhere, pinned.
@@ -211,7 +213,7 @@ impl Lock {
         let mut roots = documents.into_iter().filter(|one| !one.root.is_null());
         let Some(first) = roots.next() else { return Ok(Self::default()) };
         let file: File = yaml::from_node(&first.root).map_err(|error| (error.line, error.message))?;
-        if file.api_version != API_VERSION || file.kind != KIND {
+        if ![API_VERSION, API_VERSION_2].contains(&&*file.api_version) || file.kind != KIND {
             return Err((1, format!("is no lock of this version; `drover lock` writes {API_VERSION} {KIND}")));
         }
         let read = |(at, entry): (usize, Entry)| {
@@ -231,7 +233,9 @@ impl Lock {
     pub fn write(&self) -> String {
         let mut charts = self.charts.clone();
         charts.sort_by(|a, b| a.origin.cmp(&b.origin));
-        let mut text = format!("# Written by `drover lock`.\napiVersion: {API_VERSION}\nkind: {KIND}\ncharts:");
+        let is_first_version = self.bases.is_empty() && charts.iter().all(|chart| chart.resolved.is_none());
+        let version = if is_first_version { API_VERSION } else { API_VERSION_2 };
+        let mut text = format!("# Written by `drover lock`.\napiVersion: {version}\nkind: {KIND}\ncharts:");
         if charts.is_empty() {
             text.push_str(" []");
         }
