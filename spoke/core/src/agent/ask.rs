@@ -229,7 +229,11 @@ fn look_through(bundle: &Bundle, asking: &mut Asking) -> Result<(), String> {
     for identity in ready.unknown.values() {
         asking.push(identity.clone(), Change::Unknown("its kind is not known in this cluster".into()));
     }
-    let mut targets = ready.order.iter();
+    // Hooks that do not run now, or have run and deleted themselves, are not missing.
+    let is_inactive_hook = |slot: &super::slot::Slot| {
+        slot.is_idle_hook() || slot.tracked.finished.is_some() && !slot.exists() && slot.is_applied()
+    };
+    let mut targets = ready.order.iter().filter(|identity| !bundle.slots.get(*identity).is_some_and(is_inactive_hook));
     let room = limits::ASK_OBJECTS_MAX.saturating_sub(asking.diff.objects.len());
     asking.left.extend(targets.by_ref().take(room).cloned());
     asking.diff.unseen += targets.count() as u64;
