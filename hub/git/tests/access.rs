@@ -345,9 +345,15 @@ async fn an_ssh_that_hangs_ends_with_the_deadline() {
     let error = fetching.fetch(&mirror.source).await.unwrap_err();
     assert!(matches!(error, FetchError::Deadline { .. }), "{error}");
     let status = format!("/proc/{}/stat", noted(&mirror, "pid").trim());
-    let state = fs::read_to_string(status).unwrap_or_default();
-    let is_running = state.rsplit(") ").next().is_some_and(|rest| rest.starts_with(['S', 'R', 'D']));
-    assert!(!is_running, "{state}");
+    // A killed process still needs to be scheduled once to exit.
+    for _ in 0..100 {
+        let state = fs::read_to_string(&status).unwrap_or_default();
+        if !state.rsplit(") ").next().is_some_and(|rest| rest.starts_with(['S', 'R', 'D'])) {
+            return;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
+    panic!("ssh still runs: {status}");
 }
 
 /// What a server could make the process do that reads its answers.

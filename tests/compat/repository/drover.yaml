@@ -65,6 +65,9 @@ spec:
   rollout: waves
   ignore: [{target: {group: apps, kind: Deployment, namespace: shop, name: "w*", labelSelector: {matchLabels: {app: web}}}, fields: [/spec/replicas]}]
   adopt: always
+  drift: strict
+  takeOverHelmRelease: web
+  variableSyntax: flux
   onRemoval: orphan
   replaces: [shop]
 ---

@@ -62,7 +62,7 @@ fn a_declaration_that_means_far_more_than_it_says_is_a_defect_of_its_own() {
 
 #[test]
 fn a_file_of_another_name_declares_nothing() {
-    let files = [("xdrover.yaml", "1", Some(CLUSTER)), ("drover.yml", "1", Some(CLUSTER))];
+    let files = [("xdrover.yaml", "1", Some(CLUSTER)), ("xdrover.yml", "1", Some(CLUSTER))];
     assert_eq!(parse(&snapshot(&files), "main", None, &mut Cache::default()), Parsed::default());
 }
 

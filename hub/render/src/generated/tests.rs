@@ -63,7 +63,10 @@ fn a_password_is_kept_while_the_text_around_it_changes() {
 fn the_stored_annotations_keep_their_format() {
     let annotations = &release(database("one"), "firstPass1", &[]).0[0].manifest()["metadata"]["annotations"];
     assert_eq!(annotations[KEEP_DATA], "password");
-    assert_eq!(annotations[GENERATED], r#"PINNED"#);
+    assert_eq!(
+        annotations[GENERATED],
+        r#"[["37f73d210549","/data/password",0,10],["f3c356aa720d","/stringData/url",15,25]]"#
+    );
 }
 
 #[test]

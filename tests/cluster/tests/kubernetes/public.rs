@@ -99,13 +99,18 @@ fn a_repository_laid_out_like_public_examples_settles() -> Result<()> {
     ensure!(!get(eu, "certs", "job", ".items[*].metadata.name")?.contains("cleanup"), "no hook of deletion");
     ensure!(get(eu, "", "crd", ".items[*].metadata.name")?.contains("certificates"), "definitions of the chart");
 
-    // Content changes, so the hook runs anew: it is another Job.
+    // An upgrade recreates the upgrade hooks and leaves the install hook alone.
+    let account = get(eu, "certs", "serviceaccount/certs-setup", ".metadata.uid")?;
     let before = get(eu, "certs", "job/certs-check", ".metadata.uid")?;
     let values = std::fs::read_to_string(fleet.repo.dir().join("operator/values.yaml"))?;
     fleet.repo.write("operator/values.yaml", &values.replace("10", "12"))?;
     let commit = fleet.repo.commit("another timeout")?;
     fleet.wait_settled(&commit)?;
     let after = get(eu, "certs", "job/certs-check", ".metadata.uid")?;
-    ensure!(before != after, "the hook of the new content is a Job of its own");
+    ensure!(before == after, "the post-install hook ran again");
+    ensure!(
+        account != get(eu, "certs", "serviceaccount/certs-setup", ".metadata.uid")?,
+        "the upgrade hook did not run"
+    );
     Ok(())
 }

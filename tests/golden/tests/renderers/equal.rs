@@ -52,7 +52,7 @@ fn plain(mut object: Json, namespace: &str) -> Json {
 
 fn is_left_out(object: &Json) -> bool {
     let hook = object.pointer("/metadata/annotations/helm.sh~1hook").and_then(Json::as_str);
-    hook.is_some_and(|hook| hook == "test" || hook == "pre-delete")
+    hook == Some("test")
 }
 
 /// Compares, and gives what the hub rendered.
@@ -123,8 +123,8 @@ pub(crate) fn an_operator_with_hooks_and_definitions() -> Result<()> {
     let has =
         |file: &str, word: &str| notes.iter().any(|one| one.note && one.file == file && one.message.contains(word));
     ensure!(has("templates/tests/connection.yaml", "Pod rel-test-connection is left out: it is a test"), "{notes:?}");
-    ensure!(has("templates/hooks.yaml", "Job rel-cleanup is left out"), "{notes:?}");
-    ensure!(notes.len() == 2, "{notes:?}");
+    ensure!(order("rel-cleanup", "Job").is_some(), "the delete hook is sent to the spoke");
+    ensure!(notes.len() == 1, "{notes:?}");
     Ok(())
 }
 
@@ -270,7 +270,7 @@ pub(crate) fn a_tree_of_bundles_as_the_hub_reads_it() -> Result<()> {
         "apiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {name: c1}\nspec: {}\n".to_owned();
     let bundles = [
         ("umbrella", "path: umbrella, render: {helm: {chart: ./shop, valuesFiles: [production.yaml]}}", 4),
-        ("operator", "path: operator", 8),
+        ("operator", "path: operator", 9),
         ("library", "path: library", 2),
         ("files", "path: files", 3),
         ("overlays", "path: overlays/production", 5),
