@@ -130,7 +130,9 @@ pub fn guarded(bundle: &Bundle, hub: &Guard, losses: &BTreeMap<u32, Arc<Loss>>, 
         let objects = bundle.guard.deletions_allowed(loss.before).min(hub.deletions_allowed(loss.before));
         let too_many = loss.counted > 0 && lately + loss.counted > objects;
         let too_empty = loss.empties && emptied > allowed;
-        if too_many || too_empty || loss.is_protected(&bundle.guard) || loss.is_protected(hub) {
+        // A rollback restores a release that ran without the workload, so no mistake in Git is behind it.
+        let stops_running = loss.is_last_workload && !bundle.goes_back();
+        if too_many || too_empty || stops_running || loss.is_protected(&bundle.guard) || loss.is_protected(hub) {
             held.insert(*cluster);
         }
     }

@@ -156,7 +156,7 @@ impl Loss {
     pub fn is_protected(&self, guard: &Guard) -> bool {
         // Not in the default `Guard`, because that value is part of the replicated state.
         let is_protected = |id: &Identity| id.kind.is("apps", "StatefulSet") || guard.protects(&id.kind);
-        self.confirms > 0 || self.is_last_workload || self.objects.iter().any(is_protected)
+        self.confirms > 0 || self.objects.iter().any(is_protected)
     }
 
     /// Whether all that was there goes on as it was.
