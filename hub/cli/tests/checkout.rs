@@ -1,5 +1,4 @@
 //! Runs `drover plan` and `drover render` on temporary repositories.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs;
 use std::process::Command;

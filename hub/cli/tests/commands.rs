@@ -1,5 +1,4 @@
 //! docs/commands.md against the command line: what exists is listed, and what is listed exists.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,4 @@
 //! What people and programs are shown of one fleet, as text beside this file. `UPDATE=1` writes what is found.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use crate::common;
 

@@ -1,5 +1,4 @@
 //! What people are shown of rollouts, as text in `golden`. `UPDATE=1` writes what is found.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use crate::common;
 

@@ -1,6 +1,5 @@
 //! The acceptor over real sockets: silent peers, caps, strangers, and certificates that change
 //! while connections stand.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::net::SocketAddr;
 use std::sync::Arc;

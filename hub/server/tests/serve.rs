@@ -1,5 +1,4 @@
 //! A hub as spokes and operators meet it, over real TLS.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use crate::common;
 

@@ -1,5 +1,4 @@
 //! `drover-spoke health` as people and scripts call it.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::io::Write as _;
 use std::process::{Command, Output, Stdio};

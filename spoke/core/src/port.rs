@@ -328,6 +328,7 @@ fn digests(metadata: &Json) -> BTreeMap<String, Digest> {
 
 /// What a watch saw.
 #[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::large_enum_variant, reason = "nearly all values are `Seen`, so a box would only add allocations")]
 pub enum Observation {
     /// An object is there, new or changed.
     Seen(Live),

@@ -208,10 +208,8 @@ pub fn wanted(bound: &[Json], namespace: Option<&str>, scopes: &Scopes) -> Resul
     }
     let namespaces = wanted.targets.keys().filter(|identity| identity.kind.is("", "Namespace"));
     wanted.brings = namespaces.map(|identity| identity.name.clone()).collect();
-    wanted.namespace = namespace
-        .filter(|name| !wanted.brings.contains(*name))
-        .filter(|name| wanted.targets.keys().any(|identity| identity.namespace == *name))
-        .map(str::to_owned);
+    let is_used = |name: &str| wanted.targets.keys().any(|identity| identity.namespace == name);
+    wanted.namespace = namespace.filter(|name| !wanted.brings.contains(*name) && is_used(name)).map(str::to_owned);
     Ok(wanted)
 }
 

@@ -33,7 +33,7 @@ struct Functions<'a> {
 
 impl Functions<'_> {
     fn measure(&mut self, signature: &syn::Signature, block: &syn::Block) {
-        let (first, last) = (signature.span().start().line, block.span().end().line);
+        let (first, last) = (signature.span().start().line, block.brace_token.span.close().end().line);
         let lines = last + 1 - first;
         if lines > FUNCTION_LINES_MAX {
             let Self { path, complaints } = self;

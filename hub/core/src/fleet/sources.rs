@@ -15,7 +15,7 @@ impl Fleet {
         if !same {
             if let Some(head) = known.and_then(|one| one.head.as_ref()) {
                 let head = &head.commit;
-                self.note(stored_text::HUB, stored_text::source_moved(source, &head), "");
+                self.note(stored_text::HUB, stored_text::source_moved(source, head), "");
             }
             let fresh = Source { url: url.into(), reference: reference.into(), path: path.into(), ..Source::default() };
             self.sources.insert(source.into(), fresh);
