@@ -210,8 +210,11 @@ impl Agent {
                     Former::Bundle(bundle) => Some(names::field_manager(bundle)),
                     Former::People => None,
                 };
+                let is_of_release = self.is_of_helm_release(name, &live);
                 let is_former = |entry: managed::Entry<'_>| match &before {
                     Some(before) => entry.is_of(before),
+                    // As with `helm upgrade`, fields that were added by hand stay.
+                    None if is_of_release && entry.manager().starts_with("kubectl") => false,
                     None => managed::is_of_people(entry.manager()),
                 };
                 managed::taken_over(object, &manager, &api_version(identity, &live.version), own, is_former)

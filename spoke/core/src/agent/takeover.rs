@@ -40,14 +40,18 @@ impl Agent {
         Some((settings.namespace.as_deref().unwrap_or("default"), settings.helm_release.as_deref()?))
     }
 
-    /// Objects of a Helm release that is taken over are always adopted. Helm does not annotate its hooks and CRDs with the release.
+    /// Whether an object belongs to the Helm release that a bundle takes over. Helm does not annotate its hooks and CRDs with the release.
+    pub(super) fn is_of_helm_release(&self, name: &str, live: &Live) -> bool {
+        self.helm_release(name).zip(live.object.as_deref()).is_some_and(|((namespace, release), object)| {
+            claim::claims(object).iter().any(|claim| claim.is_of_helm_release(namespace, release))
+                || proto_model::object::annotation(object, proto_model::hook::HELM_HOOK).is_some()
+                || crate::order::is_definition(&live.identity.kind)
+        })
+    }
+
+    /// Objects of a Helm release that is taken over are always adopted.
     pub(super) fn adopt_policy(&self, name: &str, live: &Live) -> Option<Adopt> {
-        let is_of_release =
-            self.helm_release(name).zip(live.object.as_deref()).is_some_and(|((namespace, release), object)| {
-                claim::claims(object).iter().any(|claim| claim.is_of_helm_release(namespace, release))
-                    || proto_model::object::annotation(object, proto_model::hook::HELM_HOOK).is_some()
-                    || crate::order::is_definition(&live.identity.kind)
-            });
+        let is_of_release = self.is_of_helm_release(name, live);
         if is_of_release { Some(Adopt::Always) } else { Some(self.contents.get(name)?.variant().settings.adopt) }
     }
 

@@ -124,6 +124,7 @@ pub async fn a_helm_release_is_taken_over_as_an_upgrade(world: &World) {
     for installed in [&release, &app, &hooks[1]] {
         world.create(installed).await;
     }
+    world.edit(&world.config_map_id("app"), json!({"metadata": {"labels": {"added": "by-hand"}}})).await;
     let uid = world.get(&world.config_map_id("app")).await.unwrap().uid;
     let mut driver = Driver::new(world).await;
     let settings = Settings { namespace: Some(world.namespace.clone()), ..Settings::default() };
@@ -134,4 +135,5 @@ pub async fn a_helm_release_is_taken_over_as_an_upgrade(world: &World) {
     assert_eq!(driver.writes(), "-migrate +migrate +app");
     let app = world.object(&world.config_map_id("app")).await;
     assert_eq!((&app["metadata"]["uid"], &app["data"]["version"]), (&json!(uid), &json!("2")));
+    assert_eq!(app["metadata"]["labels"]["added"], "by-hand");
 }
