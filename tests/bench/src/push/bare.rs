@@ -34,7 +34,7 @@ impl<'a> Bare<'a> {
     /// Git, the Git server or a cluster refuses.
     pub(super) async fn new(gitea: &'a Gitea, kubeconfigs: &[PathBuf]) -> Result<Self> {
         let dir = tempfile::tempdir().context("cannot make a temporary folder")?;
-        gitea.create("bare")?;
+        tokio::task::block_in_place(|| gitea.create("bare"))?;
         let (repo, tree) = (Repo::new(dir.path().join("source"))?, Repo::new(dir.path().join("tree"))?);
         let mut clients = Vec::new();
         for kubeconfig in kubeconfigs {

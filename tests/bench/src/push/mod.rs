@@ -36,7 +36,7 @@ struct Site {
 /// # Errors
 /// A part of it fails or takes too long.
 pub(crate) async fn run(rounds: usize) -> Result<()> {
-    let site = Site::start()?;
+    let site = tokio::task::block_in_place(Site::start)?;
     let kubeconfigs: Vec<_> = site.clusters.iter().map(|cluster| cluster.kubeconfig()).collect();
     let watched = Watched::start(&kubeconfigs).await?;
     let bare = bare::Bare::new(&site.gitea, &kubeconfigs).await?;
