@@ -88,7 +88,11 @@ impl Hub {
     /// # Errors
     /// A program is missing or fails.
     pub fn start_with(files: &[(&str, &str)]) -> Result<Self> {
-        Self::start_with_args(files, &[])
+        let hub = Self::start_with_args(files, &[])?;
+        // Clusters take turns in the order in which the hub learned of them. Joins that race the first commit would shuffle it.
+        let head = hub.head()?;
+        hub.fleet.wait("the first commit is published", |status| status["sources"][0]["commit"] == *head)?;
+        Ok(hub)
     }
 
     /// A hub over a repository with these files, started with more arguments.
