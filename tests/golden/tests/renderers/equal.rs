@@ -123,7 +123,7 @@ pub(crate) fn an_operator_with_hooks_and_definitions() -> Result<()> {
     let has =
         |file: &str, word: &str| notes.iter().any(|one| one.note && one.file == file && one.message.contains(word));
     ensure!(has("templates/tests/connection.yaml", "Pod rel-test-connection is left out: it is a test"), "{notes:?}");
-    ensure!(order("rel-cleanup", "Job").is_some(), "the delete hook is sent to the spoke");
+    ensure!(objects.iter().any(|one| one["metadata"]["name"] == "rel-cleanup"), "the delete hook is sent to the spoke");
     ensure!(notes.len() == 1, "{notes:?}");
     Ok(())
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use serde_json::Value as Json;
-use tests_tools::fleet::Where;
+use tests_tools::fleet::{Where, bundle};
+use tests_tools::tools::{self, Program};
 use tests_wire::hook;
 use tests_wire::hub::{DECLARATIONS, config_map};
 use tests_wire::replicas::Replicas;
@@ -124,5 +125,34 @@ fn a_replica_token_is_good_for_one_replica() -> Result<()> {
     ensure!(other != token, "another hub has other tokens");
     let refused = hub.join_with(4, &token.trim()[..40]).unwrap_err().to_string();
     ensure!(refused.contains("no replica token"), "{refused}");
+    Ok(())
+}
+
+#[test]
+fn generated_passwords_survive_a_leader_change() -> Result<()> {
+    let secret =
+        "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\ndata:\n  password: {{ randAlphaNum 20 | b64enc }}\n";
+    let files = [
+        ("drover.yaml", DECLARATIONS),
+        ("web/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n"),
+        ("web/templates/login.yaml", secret),
+    ];
+    let mut hub = Replicas::start_with(3, &files[..1], &["--helm", &tools::program(Program::Helm)?.to_string_lossy()])?;
+    hub.fleet.join_all(&["a", "b"])?;
+    files.iter().try_for_each(|(path, text)| hub.fleet.repo.write(path, text))?;
+    // The digest of a variant covers the password.
+    let deploy = |hub: &Replicas, values: &str| -> Result<[Option<Json>; 2]> {
+        hub.fleet.repo.write("web/values.yaml", values)?;
+        let head = hub.fleet.repo.commit(values)?;
+        let status = hub.fleet.wait("both clusters run the commit", |status| {
+            let is_current = |one: &Json| one["commit"] == *head && one["health"] == "Healthy";
+            ["a", "b"].iter().all(|cluster| bundle(status, cluster, "main/web").is_some_and(is_current))
+        })?;
+        Ok(["a", "b"].map(|cluster| bundle(&status, cluster, "main/web").map(|one| one["variant"].clone())))
+    };
+    let before = deploy(&hub, "unused: 1")?;
+    ensure!(before[0] != before[1], "both clusters have the same password");
+    hub.kill(hub.leader()?);
+    ensure!(deploy(&hub, "unused: 2")? == before, "the new leader generated new passwords");
     Ok(())
 }
