@@ -3,24 +3,11 @@
 //!
 //! No tokio, clock, file, network or randomness; time comes in as a value.
 
-pub mod access;
-pub mod admit;
-pub mod catalog;
-pub mod check;
-pub mod command;
-pub mod facts;
-pub mod fleet;
-pub mod hearing;
-pub mod lead;
-pub mod plan;
-pub mod publish;
-pub mod recount;
-pub mod release;
-pub mod rollout;
-pub mod select;
-pub mod session;
+pub mod desired;
+pub mod leader;
+pub mod planner;
 pub mod simulate;
-pub mod snapshot;
-pub mod view;
-pub mod window;
-pub mod yaml;
+pub mod source;
+pub mod state;
+pub mod status;
+pub mod sync;

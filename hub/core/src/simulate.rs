@@ -9,18 +9,18 @@ use std::sync::Arc;
 use proto_model::{Digest, Health, Report, Settings, Sync, Variables};
 use roaring::RoaringBitmap;
 
-use crate::catalog::spec::{RolloutPolicySpec, Window};
-use crate::catalog::{Allowance, Guard};
-use crate::command::{Act, Command, Deed, Order, Pair, Token};
-use crate::facts::Shelf;
-use crate::fleet::{Bundle, Fleet, Refused};
-use crate::hearing::Heard;
-use crate::lead::Waiting;
-use crate::plan::{Around, Maintenance};
-use crate::publish::{self, Head, Wanted};
-use crate::release::VariantMeta;
-use crate::rollout::{Stand, State, title};
-use crate::view;
+use crate::desired::VariantMeta;
+use crate::desired::publish::{self, Head, Wanted};
+use crate::leader::liveness::Heard;
+use crate::leader::proposals::Waiting;
+use crate::planner::facts::Shelf;
+use crate::planner::{Around, Maintenance};
+use crate::source::catalog::spec::{RolloutPolicySpec, Window};
+use crate::source::catalog::{Allowance, Guard};
+use crate::state::command::{Act, Command, Deed, Order, Pair, Token};
+use crate::state::rollout::{Stand, State, title};
+use crate::state::{Bundle, Fleet, Refused};
+use crate::status;
 
 mod desk;
 
@@ -312,7 +312,7 @@ impl Stage {
 
     /// Writes down what changed.
     fn notice(&mut self) {
-        for view in view::rollouts(&self.fleet, &self.desk, &[]) {
+        for view in status::rollouts(&self.fleet, &self.desk, &[]) {
             if let Some(last) = view.past.last().filter(|_| view.rollout.is_back) {
                 last.failed.iter().for_each(|one| self.tell(&view.bundle, format!("{} failed", one.0)));
                 self.tell(&view.bundle, "too many clusters failed: those that have it go back to what they had".into());
@@ -343,7 +343,7 @@ impl Stage {
 
     /// Agrees to what waits for somebody's word; whether anything did.
     fn agree(&mut self) -> bool {
-        let views = view::rollouts(&self.fleet, &self.desk, &[]);
+        let views = status::rollouts(&self.fleet, &self.desk, &[]);
         let asked =
             views.iter().filter_map(|view| Some((view, view.waves.iter().find(|one| one.stand == Stand::Approval)?)));
         let asked: Vec<_> =
@@ -409,14 +409,14 @@ impl Stage {
 
     /// What keeps it from its end.
     fn why(&self) -> String {
-        for wave in view::rollouts(&self.fleet, &self.desk, &[]).iter().flat_map(|view| &view.waves) {
+        for wave in status::rollouts(&self.fleet, &self.desk, &[]).iter().flat_map(|view| &view.waves) {
             let awaited: Vec<&str> =
                 wave.troubles.iter().filter(|one| one.is_awaited).map(|one| one.cluster.as_str()).collect();
             if !awaited.is_empty() {
                 return format!("{} waits for {}, which is not heard", wave.title, awaited.join(", "));
             }
         }
-        let clusters = view::clusters(&self.fleet, &self.desk, &[], &[]);
+        let clusters = status::clusters(&self.fleet, &self.desk, &[], &[]);
         let bundles = clusters.iter().flat_map(|cluster| cluster.bundles.iter().map(move |bundle| (cluster, bundle)));
         let holds = bundles.filter_map(|(cluster, bundle)| Some((&cluster.cluster, bundle.hold.as_ref()?)));
         let mut words = holds.map(|(cluster, hold)| format!("{cluster}: {}", hold.message));

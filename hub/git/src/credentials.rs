@@ -1,12 +1,11 @@
 //! Credentials of a source: a file with a token, or a folder as Kubernetes mounts a Secret. They
 //! are read at each fetch, in the child, so that a rotated Secret works at once; never shown.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use hub_core::access::{Access, Login};
+use hub_core::source::credentials::{Access, Login};
 use proto_model::limits;
 use reqwest::{Certificate, Identity};
 use zeroize::Zeroizing;

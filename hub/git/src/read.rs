@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use gix::ObjectId;
 use gix::objs::tree::EntryKind;
-use hub_core::catalog::Defect;
-use hub_core::snapshot::{File, GIT_MODULES, Mode, Modules, Snapshot, is_declaration, path_of};
+use hub_core::source::catalog::Defect;
+use hub_core::source::tree::{File, GIT_MODULES, Mode, Modules, Snapshot, is_declaration, path_of};
 use proto_model::limits;
 
 use crate::error::ReadError;

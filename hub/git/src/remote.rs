@@ -12,7 +12,7 @@ use gix::protocol::transport::client::blocking_io::http::options::FollowRedirect
 use gix::remote::fetch::{RefMap, Shallow, Tags};
 use gix::remote::{Connection, Direction, ref_map};
 use gix::sec::identity::Account;
-use hub_core::access::Login;
+use hub_core::source::credentials::Login;
 use proto_model::limits;
 use reqwest::blocking::ClientBuilder;
 use reqwest::header::{AUTHORIZATION, HeaderValue, LOCATION};

@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use common::{Answer, Fault, Mirror, Repo, fetch, fetcher, git, serve, still_reads};
-use hub_core::snapshot::Mode;
+use hub_core::source::tree::Mode;
 use hub_git::{FetchError, ReadError, fill, is_descendant, read};
 use proto_model::limits;
 

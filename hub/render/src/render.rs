@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use hub_core::release::{How, RenderInput};
+use hub_core::desired::{How, RenderInput};
 
-use crate::document::Placed;
-use crate::manifests::{self, Rendered, at_file};
-use crate::program::{Failure, Programs, Runs, Tool};
-use crate::unrendered::Unrendered;
-use crate::{helm, kustomize, patches};
+use crate::engine::manifests::{self, Rendered, at_file};
+use crate::engine::{helm, kustomize, patches};
+use crate::error::Unrendered;
+use crate::exec::{Failure, Programs, Runs, Tool};
+use crate::manifest::document::Placed;
 
 impl Programs {
     /// Renders one bundle; `read` gives the content of a file, and of a chart's archive under

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use hub_core::release::lock::LOCK_FILE;
-use hub_core::release::{RenderInput, Tools};
+use hub_core::desired::lock::LOCK_FILE;
+use hub_core::desired::{RenderInput, Tools};
 use proto_model::limits;
 
-use crate::charts::Charts;
-use crate::content::{Files, archive_path};
-use crate::manifests::{Rendered, at_file, too_many_bytes};
-use crate::program::Programs;
-use crate::unrendered::Unrendered;
+use crate::chart_cache::Charts;
+use crate::engine::input::{Files, archive_path};
+use crate::engine::manifests::{Rendered, at_file, too_many_bytes};
+use crate::error::Unrendered;
+use crate::exec::Programs;
 
 /// The Kubernetes version that charts are rendered for where nobody says one.
 pub const KUBE_VERSION: &str = "1.33";

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use hub_core::catalog::Span;
+use hub_core::source::catalog::Span;
 use proto_model::limits;
 
 use crate::hooks::Files;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use hub_core::check::{Facts, Identities};
-use hub_core::command::Pair;
-use hub_core::release::VariantMeta;
-use hub_core::session::Variants;
+use hub_core::desired::VariantMeta;
+use hub_core::planner::guard::{Facts, Identities};
+use hub_core::state::command::Pair;
+use hub_core::sync::session::Variants;
 use hub_store::{Kind, Store, StoreError};
 use proto_model::delta::{BodyPart, ToSpoke, VariantPart};
 use proto_model::variant::Dependency;

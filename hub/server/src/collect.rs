@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::fleet::Fleet;
+use hub_core::state::Fleet;
 use hub_store::{Store, StoreError};
 use proto_model::{Digest, Variant, limits};
 use tokio::task::spawn_blocking;
@@ -126,7 +126,7 @@ pub(crate) fn lost(fleet: &Fleet, store: &Store) -> Result<BTreeSet<Digest>, Sto
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-    use hub_core::command::{Command, Entry};
+    use hub_core::state::command::{Command, Entry};
     use hub_store::{Kind, SealingKey};
     use proto_model::Object;
     use serde_json::json;

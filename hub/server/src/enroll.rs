@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use hub_core::admit::standing;
-use hub_core::command::Command;
-use hub_core::fleet::Fleet;
+use hub_core::state::Fleet;
+use hub_core::state::command::Command;
+use hub_core::sync::admission::standing;
 use proto_model::{Digest, limits};
 use proto_wire::enroll::enroll_server::Enroll;
 use proto_wire::enroll::{JoinRequest, JoinResponse, RenewRequest};

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, anyhow};
 use futures::future::select_all;
-use hub_core::fleet::Fleet;
+use hub_core::state::Fleet;
 use hub_git::Fetcher;
 use hub_raft::Options;
 use hub_render::{Charts, Programs, Renderer, Tool};

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use hub_core::command::Entry;
-use hub_core::fleet::{Answer, Fleet, LEVEL, Refused, too_new};
+use hub_core::state::command::Entry;
+use hub_core::state::{Answer, Fleet, LEVEL, Refused, too_new};
 use hub_raft::{InitError, Machine, Stop};
 use proto_model::limits;
 use serde::{Deserialize, Serialize};

@@ -8,9 +8,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use http_body_util::Full;
-use hub_core::fleet::Fleet;
-use hub_core::rollout::State;
-use hub_core::view;
+use hub_core::state::Fleet;
+use hub_core::state::rollout::State;
+use hub_core::status;
 use hyper::body::{Bytes, Incoming};
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode, header};
@@ -187,7 +187,7 @@ impl Metrics {
         let mut counts = BTreeMap::from(["running", "approval", "paused", "failed", "aborted"].map(|word| (word, 0)));
         for rollout in fleet.bundles.values().filter_map(|bundle| bundle.rollout.as_ref()) {
             let is_asked = rollout.state == State::Running && rollout.is_asked();
-            let word = if is_asked { "approval" } else { view::word(&rollout.state) };
+            let word = if is_asked { "approval" } else { status::word(&rollout.state) };
             if let Some(count) = counts.get_mut(word) {
                 *count += 1;
             }

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use hub_core::fleet::SessionId;
-use hub_core::plan::Around;
-use hub_core::view::Connection;
+use hub_core::planner::Around;
+use hub_core::state::SessionId;
+use hub_core::status::Connection;
 use proto_model::delta::{Hello, level};
 use proto_model::protocol_text::SUSPENDED_LOCALLY;
 use proto_model::{Digest, Health, Report, Sync, limits, suspend};

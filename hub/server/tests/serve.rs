@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use common::{World, csr};
 use hub_server::identity::{self, Authority, Name};
-use proto_model::ask::{Answer, BundleDiff, Change, FieldDiff, ObjectDiff};
 use proto_model::delta::{Refusal, ToHub, ToSpoke};
+use proto_model::live_diff::{Answer, BundleDiff, Change, FieldDiff, ObjectDiff};
 use proto_model::{GroupKind, Identity, limits};
 use proto_wire::control::control_client::ControlClient;
 use proto_wire::control::execute_request::Command as Operator;

@@ -2,7 +2,7 @@
 
 use serde_json::Value as Json;
 
-use crate::wishes::HOOK_DISTANCE;
+use crate::annotations::HOOK_DISTANCE;
 use crate::{GroupKind, object};
 
 /// Annotation that sets an object's stage within its bundle: an integer, 0 by default.

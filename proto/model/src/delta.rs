@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::ask::Answer;
+use crate::annotations::Prune;
 use crate::assign::{Entry, Fence};
+use crate::live_diff::Answer;
 use crate::report::Report;
 use crate::suspend::Suspensions;
-use crate::wishes::Prune;
 use crate::{Digest, Identity, RuleVersions};
 
 /// The version of [`Recount`] that this build tells.
@@ -34,7 +34,7 @@ pub struct Hello {
     pub rules: RuleVersions,
     /// Version of the spoke, for people.
     pub version: String,
-    /// Version of the asks that it answers, [`crate::ask::VERSION`]; 0 from a spoke that knows none.
+    /// Version of the asks that it answers, [`crate::live_diff::VERSION`]; 0 from a spoke that knows none.
     pub asks: u32,
     /// Version of the suspensions that it heeds, [`crate::suspend::VERSION`]; 0 from a spoke that heeds none of the
     /// hub's.

@@ -3,8 +3,8 @@
 //!
 //! Plain types and pure functions only: no I/O, no clock, no randomness.
 
+pub mod annotations;
 pub mod apply_order;
-pub mod ask;
 pub mod assign;
 pub mod bind;
 pub mod delta;
@@ -15,6 +15,7 @@ pub mod health_check;
 pub mod hook;
 pub mod identity;
 pub mod limits;
+pub mod live_diff;
 pub mod name;
 pub mod object;
 pub mod printable;
@@ -25,8 +26,8 @@ pub mod time;
 pub mod token;
 pub mod variable;
 pub mod variant;
-pub mod wishes;
 
+pub use annotations::Wishes;
 pub use assign::{Assignment, Fence, Permit, RuleVersions};
 pub use digest::Digest;
 pub use health_check::HealthCheck;
@@ -35,4 +36,3 @@ pub use object::Object;
 pub use report::{Health, ObjectProblem, Report, Sync};
 pub use variable::{Value, Variables};
 pub use variant::{Settings, Variant};
-pub use wishes::Wishes;

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use proto_model::ask::Answer;
 use proto_model::delta::{Recount, ToHub};
+use proto_model::live_diff::Answer;
 use proto_model::{Digest, Report, limits, report};
 
 use crate::chunk::{Assembler, Encoded};

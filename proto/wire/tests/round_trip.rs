@@ -8,17 +8,16 @@ use std::sync::Arc;
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::prelude::*;
 use prost::Message as _;
-use proto_model::ask::{Answer, BundleDiff, Change, FieldDiff, ObjectDiff};
+use proto_model::annotations::Prune;
 use proto_model::assign::Entry;
 use proto_model::delta::{BodyPart, Delta, HeldEntry, Hello, Recount, Refusal, ToHub, ToSpoke, VariantPart};
+use proto_model::live_diff::{Answer, BundleDiff, Change, FieldDiff, ObjectDiff};
 use proto_model::suspend::{self, Suspension, Suspensions};
-use proto_model::wishes::Prune;
 use proto_model::{
     Assignment, Digest, Fence, GroupKind, Health, Identity, ObjectProblem, Permit, Report, RuleVersions, Sync, Value,
     Variables, limits,
 };
-use proto_wire::sync as msg;
-use proto_wire::{WireError, to_hub, to_spoke};
+use proto_wire::{WireError, sync as msg, to_hub, to_spoke};
 
 fn digest() -> impl Strategy<Value = Digest> {
     any::<[u8; 32]>().prop_map(Digest)

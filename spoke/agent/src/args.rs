@@ -6,7 +6,7 @@ use anyhow::{Context as _, bail};
 use clap::{Parser, Subcommand, ValueEnum};
 use proto_model::token::JoinToken;
 use spoke_core::agent::AskPolicy;
-use spoke_core::local::time::parse_span;
+use spoke_core::status::local::time::parse_span;
 
 /// Keeps one cluster as its hub says.
 ///

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto_model::limits;
-use spoke_core::local::{Answer, Ask, Request, Told, VERSION};
+use spoke_core::status::local::{Answer, Ask, Request, Told, VERSION};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, mpsc, oneshot};

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, bail};
 use serde::Serialize;
 use spoke_agent::door;
-use spoke_core::local::{Ask, Told};
+use spoke_core::status::local::{Ask, Told};
 
 use crate::args::{BundleArgs, LookArgs, Output, SuspendArgs};
 use crate::{show, write};

@@ -1,8 +1,8 @@
 //! What a running spoke told, for people: what is wrong first, and what to look at next.
 
-use spoke_core::local::text::{self, flags, line, table};
-use spoke_core::local::time::{span, utc};
-use spoke_core::local::{Bundle, Explanation, Object, Owned, State, Status, Suspended, Trouble};
+use spoke_core::status::local::text::{self, flags, line, table};
+use spoke_core::status::local::time::{span, utc};
+use spoke_core::status::local::{Bundle, Explanation, Object, Owned, State, Status, Suspended, Trouble};
 
 /// How the cluster stands.
 pub(crate) fn status(status: &Status) -> String {
@@ -213,7 +213,7 @@ fn more(count: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use spoke_core::local::HubLink;
+    use spoke_core::status::local::HubLink;
 
     use super::*;
 

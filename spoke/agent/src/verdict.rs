@@ -5,10 +5,10 @@ mod checks;
 use proto_model::{Health, limits, object, printable};
 use serde::Serialize;
 use serde_json::Value as Json;
-use spoke_core::health::{self, Assessment};
+use spoke_core::object::health::{self, Assessment};
 
 pub use checks::{BadCheck, checks};
-pub use spoke_core::health::Checks;
+pub use spoke_core::object::health::Checks;
 
 /// How one object is doing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -23,9 +23,8 @@ use proto_model::{Fence, GroupKind, Identity, Object, Permit, Settings, Sync, Va
 use proto_wire::compress::compress;
 use serde_json::{Value as Json, json};
 use spoke_agent::door::{self, DoorError};
-use spoke_core::local::{Ask, Status, Suspended, Told};
-use spoke_core::port::Op;
-use spoke_core::port::{Cluster, Outcome, STATUS_NAME, SYSTEM_NAMESPACE};
+use spoke_core::port::{Cluster, Op, Outcome, STATUS_NAME, SYSTEM_NAMESPACE};
+use spoke_core::status::local::{Ask, Status, Suspended, Told};
 use spoke_memory::Memory;
 
 use hub::{Hub, Session, Spoke};

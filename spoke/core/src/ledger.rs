@@ -1,8 +1,12 @@
 //! The ledger: what the hub has assigned, durable in the cluster before anything acts on it.
 //!
-//! Records: `ledger` is the root, [`pack`](crate::pack)s are `bundle/<name>/<short digest>`,
-//! [inventories](crate::inventory) are `inventory/<name>`. The root is the commit point: it is
+//! Records: `ledger` is the root, [`pack`](crate::ledger::pack)s are `bundle/<name>/<short digest>`,
+//! [inventories](crate::ledger::inventory) are `inventory/<name>`. The root is the commit point: it is
 //! written after the packs that it names, and packs that it no longer names are deleted afterwards.
+
+pub mod inventory;
+pub mod pack;
+pub mod suspension;
 
 use std::collections::BTreeMap;
 
@@ -11,8 +15,8 @@ use proto_model::delta::HeldEntry;
 use proto_model::{Digest, Fence};
 use serde::{Deserialize, Serialize};
 
-use crate::pack::Content;
-use crate::suspend::Suspensions;
+use crate::ledger::pack::Content;
+use crate::ledger::suspension::Suspensions;
 
 /// Key of the root record.
 pub const ROOT_KEY: &str = "ledger";
@@ -206,7 +210,7 @@ mod tests {
     use proto_model::variable::{Value, Variables};
 
     use super::*;
-    use crate::suspend::Suspension;
+    use crate::ledger::suspension::Suspension;
 
     fn ledger() -> Ledger {
         let assignment = Assignment {

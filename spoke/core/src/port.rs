@@ -8,14 +8,14 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use proto_model::annotations::{self, Prune};
 use proto_model::variant::ServiceAccount;
-use proto_model::wishes::{self, Prune};
 use proto_model::{Digest, GroupKind, Identity, Wishes};
 use serde_json::{Map, Value as Json, json};
 
-pub use crate::contents::Contents;
-pub use crate::note::{About, Note};
-use crate::{managed, rival, scaler};
+pub use crate::object::contents::Contents;
+use crate::object::{competing_manager, managed_fields, scaler};
+pub use crate::status::event::{About, Note};
 
 /// Label on every object that Drover owns: a hash of hub id, source and bundle, 16 hexadecimal
 /// digits.
@@ -267,14 +267,14 @@ impl Live {
             finalizers: items(metadata, "finalizers").filter_map(|name| name.as_str().map(Into::into)).collect(),
             owners: marks.and_then(Json::as_str).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default(),
             managed: digests(metadata),
-            hands_off: wishes::is_hands_off(metadata),
+            hands_off: annotations::is_hands_off(metadata),
             prune: prune(metadata),
             scaled: scaler::has_set(metadata),
-            joint: managed::are_joint(metadata),
-            owns_replicas: managed::is_owned_by_bundle(metadata, &["f:spec", "f:replicas"]),
-            manual_fields: crate::manual_fields::find(metadata),
+            joint: managed_fields::are_joint(metadata),
+            owns_replicas: managed_fields::is_owned_by_bundle(metadata, &["f:spec", "f:replicas"]),
+            manual_fields: crate::object::manual_fields::find(metadata),
             hook_run: metadata["annotations"][proto_model::hook::RUN].as_str().map(str::to_owned),
-            changed_by: rival::last_writer(metadata),
+            changed_by: competing_manager::last_writer(metadata),
             has_status: false,
             object,
         }
@@ -294,7 +294,7 @@ fn items<'a>(metadata: &'a Json, key: &str) -> impl Iterator<Item = &'a Json> {
 /// Read from metadata alone, since of many kinds nothing else is watched.
 fn prune(metadata: &Json) -> Prune {
     let known = |map: &str| -> Map<String, Json> {
-        wishes::READ
+        annotations::READ
             .iter()
             .filter_map(|name| Some(((*name).to_owned(), metadata.get(map)?.get(name)?.clone())))
             .collect()

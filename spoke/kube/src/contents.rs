@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use proto_model::{GroupKind, Identity, limits};
 use serde_json::Value as Json;
-use spoke_core::contents::{Contents, Member, Survey};
+use spoke_core::object::contents::{Contents, Member, Survey};
 use spoke_core::port::{Failure, Kind, Outcome, Reason};
 
 use crate::api::{Api, Call, METADATA_LIST, escaped};

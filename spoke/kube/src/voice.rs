@@ -6,8 +6,8 @@ use std::sync::{Mutex, PoisonError};
 
 use http::Method;
 use serde_json::{Value as Json, json};
-use spoke_core::local::time;
 use spoke_core::port::{About, Failure, Note, STATUS_NAME, SYSTEM_NAMESPACE};
+use spoke_core::status::local::time;
 
 use crate::api::{APPLY, Call, JSON, escaped};
 use crate::cluster::Inner;

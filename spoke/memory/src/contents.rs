@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto_model::{GroupKind, Identity};
-use spoke_core::contents::{Member, Survey};
+use spoke_core::object::contents::{Member, Survey};
 use spoke_core::port::{Failure, Kind, Outcome};
 
 use crate::fault::Verb;

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use hub_core::fleet::Fleet;
+use hub_core::state::Fleet;
 use hub_server::log::Replicated;
 use proto_wire::control::StatusRequest;
 

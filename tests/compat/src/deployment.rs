@@ -12,15 +12,15 @@ use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
-use hub_core::check::Identities;
-use hub_core::fleet::Fleet as State;
+use hub_core::planner::guard::Identities;
+use hub_core::state::Fleet as State;
 use hub_server::dir::Dir;
 use hub_server::log::Replicated;
 use hub_store::{Kind, SealingKey, Store};
-use proto_model::wishes::Prune;
+use proto_model::annotations::Prune;
 use proto_model::{Digest, object};
 use serde_json::{Value as Json, json};
-use spoke_core::local::{self, Ask, Request};
+use spoke_core::status::local::{self, Ask, Request};
 use tests_tools::fleet::{self, Fleet, Where};
 use tests_wire::faults::{Faults, Wrong};
 
@@ -71,7 +71,7 @@ pub fn record(folder: &Path) -> Result<Vec<Sample>> {
         (Format::JoinToken, fleet.drover(&["cluster", "join-token", "--cluster", "offline"])?.trim().into()),
         (Format::ReplicaToken, fleet.drover(&["hub", "add"])?.trim().into()),
         (Format::LockFile, fs::read(fleet.repo.dir().join("drover.lock"))?),
-        (Format::PlannerInputs, hub_core::plan::Around::default().encode()),
+        (Format::PlannerInputs, hub_core::planner::Around::default().encode()),
     ];
     samples.extend(admin_messages(&fleet)?);
     fleet.drover(&["hub", "backup", &fleet.dir().join("backup").to_string_lossy()])?;
@@ -171,7 +171,7 @@ async fn stored(fleet: &Fleet) -> Result<Json> {
     let record = |key: &str| records.get(key).with_context(|| format!("the ledger has no record {key}"));
     let mut objects = Vec::new();
     for (identity, tracked) in
-        spoke_core::inventory::Inventory::decode(record("inventory/main/web")?, "main/web")?.objects
+        spoke_core::ledger::inventory::Inventory::decode(record("inventory/main/web")?, "main/web")?.objects
     {
         let Outcome::Got(Some(live)) = cluster.execute(Op::Get { identity, version: tracked.version }).await else {
             anyhow::bail!("an object of the inventory is missing");
@@ -189,7 +189,7 @@ async fn stored(fleet: &Fleet) -> Result<Json> {
 }
 
 fn goals(state: &State) -> Json {
-    let pairs = |bundle: &hub_core::fleet::Bundle| -> Json {
+    let pairs = |bundle: &hub_core::state::Bundle| -> Json {
         bundle.goal.keys().map(|cluster| json!(state.goal(bundle, *cluster))).collect()
     };
     state.bundles.iter().map(|(name, bundle)| (name.clone(), pairs(bundle))).collect()

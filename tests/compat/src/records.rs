@@ -3,20 +3,20 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use hub_core::catalog::Catalog;
-use hub_core::check::Identities;
-use hub_core::plan::Around;
-use hub_core::release::lock::Lock;
+use hub_core::desired::lock::Lock;
+use hub_core::planner::Around;
+use hub_core::planner::guard::Identities;
+use hub_core::source::catalog::Catalog;
 use hub_server::leader::Defects;
 use hub_server::replicas::ReplicaToken;
 use proto_model::token::JoinToken;
 use proto_model::{Digest, Report, Variables, Variant};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use spoke_core::inventory::Inventory;
 use spoke_core::ledger::Ledger;
-use spoke_core::local::{Answer, Request};
-use spoke_core::pack::Content;
+use spoke_core::ledger::inventory::Inventory;
+use spoke_core::ledger::pack::Content;
+use spoke_core::status::local::{Answer, Request};
 
 const FILE: &str = "records.cbor.zst";
 

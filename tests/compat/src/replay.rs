@@ -5,8 +5,8 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use hub_core::command::Entry;
-use hub_core::fleet::Fleet;
+use hub_core::state::Fleet;
+use hub_core::state::command::Entry;
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 

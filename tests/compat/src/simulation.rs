@@ -6,11 +6,11 @@ use std::rc::Rc;
 
 use anyhow::{Context as _, Result};
 use ciborium::Value;
-use hub_core::command::{Act, Command, Deed, Entry};
-use hub_core::fleet::Fleet;
+use hub_core::state::Fleet;
+use hub_core::state::command::{Act, Command, Deed, Entry};
 use proto_model::Digest;
 use proto_model::delta::ToHub;
-use spoke_core::inventory::Inventory;
+use spoke_core::ledger::inventory::Inventory;
 use tests_sim::Settings;
 use tests_sim::invariants::{Context, Invariant, Seen};
 
@@ -63,7 +63,7 @@ fn unsimulated_commands(mut fleet: Fleet) -> Result<Log> {
     let (digest, commit) = (Digest::of(b"fixture"), "0".repeat(40));
     let session = fleet.clusters[&cluster].session_id();
     let commands = [
-        Command::Level(hub_core::fleet::LEVEL),
+        Command::Level(hub_core::state::LEVEL),
         Command::SpokeRules {
             cluster: cluster.clone(),
             incarnation: session.incarnation,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail, ensure};
-use hub_core::snapshot::{File, GIT_MODULES, Mode, Modules, Snapshot};
+use hub_core::source::tree::{File, GIT_MODULES, Mode, Modules, Snapshot};
 use proto_model::{Digest, Health, Sync};
 
 /// Commits, one after another.

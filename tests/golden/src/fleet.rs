@@ -6,17 +6,16 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
-use hub_core::catalog::Guard;
-use hub_core::check::{self, Facts, Identities};
-use hub_core::command::{Act, Command, Deed, Pair, Token};
-use hub_core::facts::Shelf;
-use hub_core::fleet::Fleet;
-use hub_core::lead::Waiting;
-use hub_core::plan::{self, Around, Maintenance};
-use hub_core::publish;
-use hub_core::release::ClusterFacts;
-use hub_core::view::{self, BundleView, Connection, Defect, Memory};
-use hub_render::offline::{Offline, SOURCE};
+use hub_core::desired::{ClusterFacts, publish};
+use hub_core::leader::proposals::Waiting;
+use hub_core::planner::facts::Shelf;
+use hub_core::planner::guard::{self, Facts, Identities};
+use hub_core::planner::{self, Around, Maintenance};
+use hub_core::source::catalog::Guard;
+use hub_core::state::Fleet;
+use hub_core::state::command::{Act, Command, Deed, Pair, Token};
+use hub_core::status::{self, BundleView, Connection, Defect, Memory};
+use hub_render::worktree::{Offline, SOURCE};
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Health, ObjectProblem, Report, Sync};
 
@@ -156,7 +155,7 @@ impl Follower {
             self.waiting.push(Command::Enrol { cluster, token: "token".into(), key });
         }
         self.run()?;
-        self.maintenance = Arc::new(plan::maintenance(&self.fleet, [tree.catalog()]));
+        self.maintenance = Arc::new(planner::maintenance(&self.fleet, [tree.catalog()]));
         let head = self.head(id, tree)?;
         if self.is_paced {
             self.expect(commit, &head);
@@ -271,7 +270,7 @@ impl Follower {
 
     pub(crate) fn approve(&mut self, bundle: &str) -> anyhow::Result<()> {
         let known = self.fleet.bundles.get(bundle).with_context(|| format!("no bundle {bundle}"))?;
-        let shown = check::held_digest(&check::held(&self.fleet, known));
+        let shown = guard::held_digest(&guard::held(&self.fleet, known));
         self.operate(Deed::ApproveDeletions { bundle: bundle.into(), shown })
     }
 
@@ -284,7 +283,7 @@ impl Follower {
     }
 
     fn print(&self, out: &mut String) -> std::fmt::Result {
-        for cluster in view::clusters(&self.fleet, &self.desk, &[], &[]) {
+        for cluster in status::clusters(&self.fleet, &self.desk, &[], &[]) {
             write!(out, "in {}", cluster.cluster)?;
             match &cluster.hold {
                 Some(hold) => writeln!(out, ", held ({}): {}", hold.kind.as_str(), hold.message)?,

@@ -40,8 +40,8 @@ pub use print::print;
 
 use std::sync::Arc;
 
-use hub_core::catalog::Catalog;
-use hub_render::offline::{Offline, Role};
+use hub_core::source::catalog::Catalog;
+use hub_render::worktree::{Offline, Role};
 use hub_render::{Options, Programs, Renderer};
 
 /// What the hub makes of a case: each commit in turn, after the last good catalog of the one

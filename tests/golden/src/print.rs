@@ -4,8 +4,8 @@ use std::fmt::Write;
 
 use hub_cli::checkout::plan_text;
 use hub_cli::output::table::Look;
-use hub_core::catalog::{Allowance, Guard};
-use hub_render::offline::Offline;
+use hub_core::source::catalog::{Allowance, Guard};
+use hub_render::worktree::Offline;
 use proto_model::{Value, Variables};
 
 /// Appends what the hub makes of one commit.
@@ -28,7 +28,7 @@ pub(crate) fn defects(tree: &Offline, out: &mut String) -> std::fmt::Result {
 
 /// Writes what people read of a plan.
 pub(crate) fn plan(before: &Offline, after: &Offline, out: &mut String) {
-    let plan = hub_cli::checkout::plan::document(hub_render::offline::plan::plan(before, after), String::new(), None);
+    let plan = hub_cli::checkout::plan::document(hub_render::worktree::plan::plan(before, after), String::new(), None);
     let look = Look { width: None, has_colour: false, is_wide: false, now_unix_millis: 0 };
     out.push_str(&plan_text::text(&plan, look));
     out.push_str(&plan_text::summary(&plan));

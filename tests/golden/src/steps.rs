@@ -4,13 +4,13 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
-use hub_core::catalog::Span;
-use hub_core::command::{Deed, Order};
-use hub_core::fleet::Refused;
-use hub_core::hearing::Heard;
-use hub_core::publish::Head;
-use hub_core::rollout::Stand;
-use hub_core::view::{self, BundleView, RolloutView, WaveView};
+use hub_core::desired::publish::Head;
+use hub_core::leader::liveness::Heard;
+use hub_core::source::catalog::Span;
+use hub_core::state::Refused;
+use hub_core::state::command::{Deed, Order};
+use hub_core::state::rollout::Stand;
+use hub_core::status::{self, BundleView, RolloutView, WaveView};
 
 use crate::case::{Commit, Word};
 use crate::fleet::{Follower, NOW};
@@ -118,7 +118,7 @@ impl Follower {
                 Order::Approve { wave: what.parse::<u32>()?.checked_sub(1).context("from 1")? }
             }
             "approve" => {
-                let views = view::rollouts(&self.fleet, &self.desk, &[name.to_owned()]);
+                let views = status::rollouts(&self.fleet, &self.desk, &[name.to_owned()]);
                 let mut waves = views.iter().flat_map(|view| &view.waves);
                 Order::Approve { wave: waves.find(|wave| wave.stand == Stand::Approval).context("nothing waits")?.wave }
             }
@@ -142,7 +142,7 @@ impl Follower {
 
     /// Writes what is remembered of rollouts, newest first.
     fn history(&self, bundle: &str, out: &mut String) -> anyhow::Result<()> {
-        let found = view::rollouts(&self.fleet, &self.desk, &[bundle.to_owned()]);
+        let found = status::rollouts(&self.fleet, &self.desk, &[bundle.to_owned()]);
         let past = &found.first().with_context(|| format!("{bundle} has no rollout"))?.past;
         for one in past.iter().rev() {
             let (way, minutes) =
@@ -151,7 +151,7 @@ impl Follower {
                 out,
                 "rollout {} {way}: {}, moved {}, ended after {}m",
                 one.number,
-                view::last_word(&one.state),
+                status::last_word(&one.state),
                 one.moved,
                 minutes(one.ended_unix_millis)
             )?;
@@ -169,9 +169,9 @@ impl Follower {
 
     /// Writes what people see now and did not see before.
     fn show(&mut self, out: &mut String) {
-        let rollouts = view::rollouts(&self.fleet, &self.desk, &[]);
+        let rollouts = status::rollouts(&self.fleet, &self.desk, &[]);
         let mut now: Vec<String> = rollouts.iter().flat_map(rollout).collect();
-        for cluster in view::clusters(&self.fleet, &self.desk, &[], &[]) {
+        for cluster in status::clusters(&self.fleet, &self.desk, &[], &[]) {
             now.extend(cluster.bundles.iter().map(|bundle| line(&cluster.cluster, bundle)));
         }
         let news = now.iter().filter(|line| !self.shown.contains(line));
@@ -184,7 +184,7 @@ impl Follower {
 }
 
 fn rollout(view: &RolloutView) -> Vec<String> {
-    let (number, word) = (view.rollout.number, view::word(&view.rollout.state));
+    let (number, word) = (view.rollout.number, status::word(&view.rollout.state));
     let next = if view.has_next { "; something newer waits" } else { "" };
     let pinned = if view.pinned.is_some() { "; pinned" } else { "" };
     let mut lines = vec![format!("{} rollout {number}: {word}{pinned}{next}", view.bundle)];

@@ -1,9 +1,9 @@
 //! What befalls clusters and the hub itself, as steps of a case.
 
 use anyhow::Context;
-use hub_core::catalog::Span;
-use hub_core::command::{Command, Deed, Quarantine, Recounted};
-use hub_core::lead::Waiting;
+use hub_core::leader::proposals::Waiting;
+use hub_core::source::catalog::Span;
+use hub_core::state::command::{Command, Deed, Quarantine, Recounted};
 
 use crate::fleet::Follower;
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use hub_render::Renderer;
-use hub_render::offline::{Offline, Role};
+use hub_render::worktree::{Offline, Role};
 
 #[test]
 fn what_newcomers_start_from_has_no_defects() -> Result<()> {

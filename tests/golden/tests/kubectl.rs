@@ -53,7 +53,7 @@ fn by_kubectl(kubectl: &Path, file: &Path) -> Result<Read> {
 
 fn by_drover(file: &Path) -> Result<Read> {
     let bytes = std::fs::read(file)?;
-    let placed = match hub_render::document::read("file.yaml", &bytes) {
+    let placed = match hub_render::manifest::document::read("file.yaml", &bytes) {
         Ok(placed) => placed,
         Err(defects) => {
             let words: Vec<String> = defects.iter().map(ToString::to_string).collect();

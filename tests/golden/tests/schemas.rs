@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use hub_core::catalog::schemas;
+use hub_core::source::catalog::schemas;
 
 #[test]
 fn the_schemas_are_current() -> Result<()> {

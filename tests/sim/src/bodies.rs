@@ -6,13 +6,12 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::sync::Arc;
 
-use hub_core::command::Pair;
-use hub_core::facts::Shelf;
-use hub_core::release::VariantMeta;
-use hub_core::session::Item;
+use hub_core::desired::VariantMeta;
+use hub_core::planner::facts::Shelf;
+use hub_core::state::command::Pair;
+use hub_core::sync::session::Item;
 use proto_model::delta::{BodyPart, ToSpoke, VariantPart};
-use proto_model::wishes;
-use proto_model::{Digest, Identity, Object, Settings, Variables, Variant, bind, object};
+use proto_model::{Digest, Identity, Object, Settings, Variables, Variant, annotations, bind, object};
 use serde_json::Value as Json;
 
 use crate::repo::{Bundle, render};
@@ -46,13 +45,13 @@ impl Wanted {
     fn of(bound: &Json, settings: &Settings) -> Self {
         let says = |name: &str, word: &str| object::annotation(bound, name) == Some(word);
         let is = |kind: &str| bound.get("kind").is_some_and(|one| one == kind);
-        let asks_for_another = says(wishes::REPLACE, "recreate") || says(wishes::REPLACE, "orphan");
+        let asks_for_another = says(annotations::REPLACE, "recreate") || says(annotations::REPLACE, "orphan");
         Self {
             text: payload(bound),
             data: bound.get("data").filter(|_| is("ConfigMap") && settings.ignore.is_empty()).cloned(),
-            is_kept: says(wishes::PRUNE, "keep"),
-            is_confirmed: says(wishes::PRUNE, "confirm"),
-            is_made_once: says(wishes::APPLY, "createOnly"),
+            is_kept: says(annotations::PRUNE, "keep"),
+            is_confirmed: says(annotations::PRUNE, "confirm"),
+            is_made_once: says(annotations::APPLY, "createOnly"),
             is_made_anew: is("Job") || asks_for_another,
         }
     }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use proto_model::assign::{self, Entry};
 use proto_model::{Digest, Fence, Identity, Settings};
-use spoke_core::inventory::Inventory;
+use spoke_core::ledger::inventory::Inventory;
+use spoke_core::ledger::suspension::Suspensions;
 use spoke_core::ledger::{Ledger, ROOT_KEY};
-use spoke_core::suspend::Suspensions;
 
 use crate::bodies::{Bodies, Expected};
 

@@ -4,14 +4,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::catalog::spec::RolloutPolicySpec;
-use hub_core::catalog::{Amount, Guard, GuardSpec};
-use hub_core::check::{Facts, Identities};
-use hub_core::command::{Command, Pair};
-use hub_core::fleet::Fleet;
-use hub_core::lead::Waiting;
-use hub_core::{plan, publish};
-use proto_model::wishes::Prune;
+use hub_core::desired::publish;
+use hub_core::leader::proposals::Waiting;
+use hub_core::planner;
+use hub_core::planner::guard::{Facts, Identities};
+use hub_core::source::catalog::spec::RolloutPolicySpec;
+use hub_core::source::catalog::{Amount, Guard, GuardSpec};
+use hub_core::state::Fleet;
+use hub_core::state::command::{Command, Pair};
+use proto_model::annotations::Prune;
 use proto_model::{Digest, GroupKind, Identity};
 use roaring::RoaringBitmap;
 use tests_sim::Rng;
@@ -105,7 +106,7 @@ fn drain(waiting: &mut Waiting, fleet: &mut Fleet, world: &World, now: u64, what
         fleet.apply(&next.entry).unwrap();
     }
     let everything =
-        plan::plan(&mut plan::Survey::default(), fleet, world, &guard, waiting.around(), fleet.bundles.keys());
+        planner::plan(&mut planner::Survey::default(), fleet, world, &guard, waiting.around(), fleet.bundles.keys());
     assert_eq!(everything.groups, [[]; 0], "{what}: nothing is dirty, and yet there is something to do");
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use proto_model::assign::{self, Entry, RULES};
 use proto_model::delta::{Delta, HeldEntry, Hello, Refusal, ToHub, ToSpoke, level};
-use proto_model::{Digest, Fence, Health, Report, Sync, Variant, ask, limits, suspend};
+use proto_model::{Digest, Fence, Health, Report, Sync, Variant, limits, live_diff, suspend};
 use proto_wire::sync::HubMessage;
 use proto_wire::to_spoke::{FromHub, Reader};
 use proto_wire::{compress, to_hub};
@@ -71,7 +71,7 @@ impl Spoke {
             cluster_uid: format!("uid-of-{cluster}"),
             rules: RULES,
             version: "test".into(),
-            asks: ask::VERSION,
+            asks: live_diff::VERSION,
             suspends: suspend::VERSION,
             recounts: 0,
             apply_rules: 0,

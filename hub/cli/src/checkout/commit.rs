@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
-use hub_core::snapshot::is_declaration;
+use hub_core::source::tree::is_declaration;
 use hub_render::Renderer;
-use hub_render::offline::{Offline, Role};
+use hub_render::worktree::{Offline, Role};
 
 /// Where a folder lies in its repository.
 #[derive(Debug)]

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use hub_core::catalog::Defect;
-use hub_render::offline::Offline;
+use hub_core::source::catalog::Defect;
+use hub_render::worktree::Offline;
 
 use crate::checkout::{Renders, Seen, hint};
 use crate::fleet::status::defect_line;

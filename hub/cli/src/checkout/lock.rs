@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Error, Result};
-use hub_core::release::lock::LOCK_FILE;
-use hub_core::snapshot::VENDOR_FOLDER;
-use hub_render::offline::lock::{Outcome, lock};
+use hub_core::desired::lock::LOCK_FILE;
+use hub_core::source::tree::VENDOR_FOLDER;
+use hub_render::worktree::lock::{Outcome, lock};
 
 use super::Renders;
 use crate::output::{self, count};

@@ -12,7 +12,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use hub_render::offline::{Offline, Role, RoleError};
+use hub_render::worktree::{Offline, Role, RoleError};
 use hub_render::{Charts, KUBE_VERSION, Options, Programs, Renderer};
 
 use crate::output;

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::ValueEnum;
-use hub_render::offline::Offline;
-use hub_render::offline::plan::{self, What};
+use hub_render::worktree::Offline;
+use hub_render::worktree::plan::{self, What};
 
 use super::lint::defect;
 use super::plan_text::{markdown, summary, text};

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::ValueEnum;
-use hub_render::offline::{Offline, OfflineError};
+use hub_render::worktree::{Offline, OfflineError};
 
 use crate::checkout::lint::defect;
 use crate::checkout::{Renders, Seen};

@@ -6,11 +6,11 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use hub_core::command::Pair;
-use hub_core::facts::Shelf;
-use hub_core::release::ClusterFacts;
+use hub_core::desired::ClusterFacts;
+use hub_core::planner::facts::Shelf;
 use hub_core::simulate::{Change, Outcome, Play, Site, simulate};
-use hub_render::offline::Offline;
+use hub_core::state::command::Pair;
+use hub_render::worktree::Offline;
 use proto_model::Digest;
 use proto_model::time::span;
 use serde::Deserialize;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use proto_model::Digest;
 use proto_model::variant::Dependency;
 
-use crate::check::{Facts, Identities};
-use crate::command::Pair;
-use crate::facts::Shelf;
-use crate::plan::Around;
-use crate::view::{Connection, Memory};
+use crate::planner::Around;
+use crate::planner::facts::Shelf;
+use crate::planner::guard::{Facts, Identities};
+use crate::state::command::Pair;
+use crate::status::{Connection, Memory};
 
 pub(super) struct Desk {
     pub(super) shelf: Shelf,

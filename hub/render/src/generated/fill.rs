@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use hub_core::release::{RenderInput, VariantMeta};
+use hub_core::desired::{RenderInput, VariantMeta};
 use proto_model::generated::{GENERATED, KEEP_DATA};
 use proto_model::{Digest, Object, object};
 use serde_json::{Value as Json, json};
 
 use super::{CERTIFICATE, CERTIFICATE_REVISION, CHECKSUM, NUMBER_DIGITS, Text, VALUE, Values, child_pointer};
-use crate::manifests::{Rendered, at_file, held};
-use crate::unrendered::Unrendered;
+use crate::engine::manifests::{Rendered, at_file, held};
+use crate::error::Unrendered;
 
 /// In the annotation: the key of a value, the pointer of its field, and its byte range in the field's decoded text.
 type Location = (String, String, usize, usize);

@@ -1,15 +1,15 @@
 //! Compares two renderings of a chart and replaces the generated values with placeholders.
 
-use hub_core::catalog::Defect;
-use hub_core::yaml::{Data, Node};
+use hub_core::source::catalog::Defect;
+use hub_core::source::yaml::{Data, Node};
 use proto_model::Wishes;
 use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::hook::Hook;
 use serde_json::Value as Json;
 
 use super::{CERTIFICATE, CHECKSUM, NUMBER_DIGITS, Text, VALUE, Values, child_pointer};
-use crate::document::Placed;
-use crate::hooks;
+use crate::manifest::document::Placed;
+use crate::manifest::hooks;
 
 /// A shorter value could occur in other text by chance.
 const SEARCHED_BYTES_MIN: usize = 8;

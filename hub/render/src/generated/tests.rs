@@ -1,13 +1,13 @@
 //! Masking and filling, with a function in place of the chart.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use hub_core::release::RenderInput;
+use hub_core::desired::RenderInput;
 use proto_model::Object;
 use proto_model::generated::{GENERATED, KEEP_DATA};
 use serde_json::{Value as Json, json};
 
 use super::*;
-use crate::document::{self, Placed};
+use crate::manifest::document::{self, Placed};
 
 fn placed(manifests: &[Json]) -> Vec<Placed> {
     manifests.iter().flat_map(|one| document::read("chart.yaml", one.to_string().as_bytes()).unwrap()).collect()

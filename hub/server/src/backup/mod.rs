@@ -81,7 +81,7 @@ pub enum Error {
     TooNew(u32),
     /// The state in it cannot be read.
     #[error(transparent)]
-    Fleet(#[from] hub_core::fleet::BadFleet),
+    Fleet(#[from] hub_core::state::BadFleet),
     /// The directory or the keys.
     #[error(transparent)]
     Identity(#[from] identity::Error),

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use hub_core::fleet::Fleet;
+use hub_core::state::Fleet;
 use hub_store::{SealingKey, Store};
 use proto_model::limits;
 

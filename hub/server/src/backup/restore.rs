@@ -4,7 +4,7 @@ use std::io::Read;
 use std::path::Path;
 use std::time::SystemTime;
 
-use hub_core::fleet::Fleet;
+use hub_core::state::Fleet;
 use hub_store::{Kind, SealingKey, Store};
 use proto_model::{Digest, limits};
 use zeroize::Zeroizing;

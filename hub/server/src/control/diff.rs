@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use proto_model::ask::{self, BundleDiff, Change, ObjectDiff};
 use proto_model::limits;
+use proto_model::live_diff::{self, BundleDiff, Change, ObjectDiff};
 use proto_wire::control as wire;
 use tokio::time::timeout;
 use tonic::Status;
@@ -28,7 +28,7 @@ pub(crate) async fn ask_here(hub: &Hub, request: &wire::DiffRequest) -> Result<w
     let Some(known) = fleet.clusters.get(cluster) else {
         return Err(Status::not_found(format!("there is no cluster {cluster:?}; `drover cluster list` shows all")));
     };
-    let runs = |known: &hub_core::fleet::Cluster| {
+    let runs = |known: &hub_core::state::Cluster| {
         let bundle = fleet.bundles.get(bundle)?;
         Some(fleet.assigned(bundle, known.number).is_some() || bundle.removing.contains(known.number))
     };
@@ -43,7 +43,7 @@ pub(crate) async fn ask_here(hub: &Hub, request: &wire::DiffRequest) -> Result<w
              and `drover explain {cluster}` says since when"
         )));
     };
-    if stream.answers < ask::VERSION {
+    if stream.answers < live_diff::VERSION {
         return Err(Status::failed_precondition(format!(
             "the spoke of {cluster} is too old to be asked; `drover get clusters` shows its version: put a newer one in its place"
         )));

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use hub_core::check;
-use hub_core::command::{Act, Deed, Token};
-use hub_core::fleet::Fleet;
-use hub_core::view::Memory as _;
+use hub_core::planner::guard;
+use hub_core::state::Fleet;
+use hub_core::state::command::{Act, Deed, Token};
+use hub_core::status::Memory as _;
 use proto_model::token::JoinToken;
 use proto_model::{Digest, limits};
 use proto_wire::control::execute_request::Command;
@@ -179,8 +179,8 @@ async fn remove_replica(hub: &Hub, id: u64) -> Result<(), Status> {
 /// else.
 fn approve_deletions(fleet: &Fleet, request_id: &str, ask: &ApproveDeletions) -> Result<Deed, Status> {
     let known = fleet.bundles.get(&ask.bundle);
-    let moves = known.map(|bundle| check::held(fleet, bundle)).unwrap_or_default();
-    let shown = check::held_digest(&moves);
+    let moves = known.map(|bundle| guard::held(fleet, bundle)).unwrap_or_default();
+    let shown = guard::held_digest(&moves);
     let deed = Deed::ApproveDeletions { bundle: ask.bundle.clone(), shown };
     // A repetition may come when nothing is held any more: the log knows its result.
     if fleet.requests.contains_key(request_id) {

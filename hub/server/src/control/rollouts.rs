@@ -1,9 +1,9 @@
 //! Rollouts, as the wire shows them.
 
-use hub_core::catalog::spec::OnFailure;
-use hub_core::fleet::{Failed, Fleet, Past};
-use hub_core::rollout::{Said, Stand, State, title};
-use hub_core::view::{self, RolloutView, WaveView, last_word, word};
+use hub_core::source::catalog::spec::OnFailure;
+use hub_core::state::rollout::{Said, Stand, State, title};
+use hub_core::state::{Failed, Fleet, Past};
+use hub_core::status::{self, RolloutView, WaveView, last_word, word};
 use proto_wire::control::{self, PastRollout, PastWave, Rollout, Wave};
 
 use crate::hub::Hub;
@@ -19,7 +19,7 @@ pub(super) fn rollouts(hub: &Hub, fleet: &Fleet, bundles: &[String]) -> Vec<Roll
         let past = one.past.iter().map(|past| short(past, last_word(&past.state))).collect();
         Rollout { past, record, ..rollout(one) }
     };
-    view::rollouts(fleet, &*hub.node, bundles).into_iter().map(shown).collect()
+    status::rollouts(fleet, &*hub.node, bundles).into_iter().map(shown).collect()
 }
 
 fn rollout(view: RolloutView) -> Rollout {
@@ -93,7 +93,7 @@ fn wave(view: WaveView) -> Wave {
 fn short(past: &Past, state: &str) -> PastRollout {
     let failed =
         |one: &Failed| control::Trouble { cluster: one.0.clone(), failed: true, message: one.why(), awaited: false };
-    let wave = |wave: &hub_core::fleet::PastWave| PastWave {
+    let wave = |wave: &hub_core::state::PastWave| PastWave {
         title: wave.title.clone(),
         began_unix_millis: wave.began_unix_millis,
         approved: wave.approved.as_ref().map(said),

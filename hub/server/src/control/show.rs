@@ -1,13 +1,13 @@
-//! What `hub_core::view` works out, in the words of the wire.
+//! What `hub_core::status` works out, in the words of the wire.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::catalog::spec::BundleSpec;
-use hub_core::catalog::{Catalog, Declared, Defect};
-use hub_core::fleet::{Cluster, Fleet, Source};
-use hub_core::release::{ClusterFacts, Common, Resolved, layers};
-use hub_core::select::Index;
-use hub_core::view::{self, BundleView, ClusterView, Hold, Memory as _};
+use hub_core::desired::{ClusterFacts, Common, Resolved, layers};
+use hub_core::source::catalog::spec::BundleSpec;
+use hub_core::source::catalog::{Catalog, Declared, Defect};
+use hub_core::source::selector::Index;
+use hub_core::state::{Cluster, Fleet, Source};
+use hub_core::status::{self, BundleView, ClusterView, Hold, Memory as _};
 use hub_raft::{Leader, Member};
 use proto_model::bind::CLUSTER;
 use proto_model::{Digest, Variables};
@@ -21,7 +21,7 @@ use crate::log::State;
 use crate::source::ROOT;
 
 pub(super) fn status(hub: &Hub, state: &State, request: &wire::StatusRequest) -> wire::StatusResponse {
-    let clusters = view::clusters(state.fleet(), &*hub.node, &request.clusters, &request.bundles);
+    let clusters = status::clusters(state.fleet(), &*hub.node, &request.clusters, &request.bundles);
     wire::StatusResponse {
         applied_index: state.index,
         sources: sources(hub, state.fleet()),
@@ -46,7 +46,7 @@ pub(super) fn explain(
     let fleet = state.fleet();
     let bundles: Vec<String> = Some(&request.bundle).filter(|name| !name.is_empty()).into_iter().cloned().collect();
     let only = std::slice::from_ref(&request.cluster);
-    let found = view::clusters(fleet, &*hub.node, only, &bundles).pop();
+    let found = status::clusters(fleet, &*hub.node, only, &bundles).pop();
     let (Some(shown), Some(known)) = (found, fleet.clusters.get(&request.cluster)) else {
         return Err(Status::not_found(format!(
             "there is no cluster {:?}; `drover cluster list` shows all",
@@ -70,11 +70,11 @@ pub(super) fn get(hub: &Hub, state: &State, request: &wire::GetRequest) -> Resul
     let mut answer = wire::GetResponse { applied_index: state.index, ..Default::default() };
     match &request.what {
         Some(What::Clusters(_)) => {
-            let all = view::clusters(fleet, &*hub.node, &[], &[]);
+            let all = status::clusters(fleet, &*hub.node, &[], &[]);
             answer.clusters = all.into_iter().map(cluster).collect();
         }
         Some(What::Bundles(_)) => {
-            answer.bundles = view::bundles(fleet, &*hub.node).into_iter().map(summary).collect();
+            answer.bundles = status::bundles(fleet, &*hub.node).into_iter().map(summary).collect();
         }
         Some(What::Sources(_)) => answer.sources = sources(hub, fleet),
         Some(What::Tokens(_)) => answer.tokens = tokens(fleet),
@@ -165,7 +165,7 @@ fn bundle(shown: BundleView) -> wire::Bundle {
     }
 }
 
-fn suspension(shown: view::Suspended) -> wire::Suspension {
+fn suspension(shown: status::Suspended) -> wire::Suspension {
     wire::Suspension {
         at_hub: shown.at_hub,
         whole_cluster: shown.whole_cluster,
@@ -192,7 +192,7 @@ fn hold(hold: Hold) -> wire::Hold {
     }
 }
 
-fn summary(shown: view::BundleSummary) -> wire::BundleSummary {
+fn summary(shown: status::BundleSummary) -> wire::BundleSummary {
     let count = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
     wire::BundleSummary {
         bundle: shown.bundle,

@@ -1,10 +1,10 @@
 //! What operators want of rollouts: from the wire to a deed.
 
-use hub_core::command::{Deed, Order};
-use hub_core::fleet::Fleet;
-use hub_core::plan;
-use hub_core::rollout::State;
-use hub_core::view::Memory;
+use hub_core::planner;
+use hub_core::state::Fleet;
+use hub_core::state::command::{Deed, Order};
+use hub_core::state::rollout::State;
+use hub_core::status::Memory;
 use proto_model::Digest;
 use proto_wire::control::SteerRollout;
 use proto_wire::control::steer_rollout::Order as Wanted;
@@ -42,7 +42,7 @@ pub(super) fn deed(fleet: &Fleet, memory: &impl Memory, request_id: &str, ask: S
         Wanted::Expedite => Order::Expedite,
         Wanted::RollBack => {
             let found = known.find_release(&release);
-            let fits = found.and_then(|to| plan::can_go_back(fleet, memory, known, &to).map(|()| to));
+            let fits = found.and_then(|to| planner::can_go_back(fleet, memory, known, &to).map(|()| to));
             Order::RollBack { to: fits.map_err(|why| Status::failed_precondition(format!("{bundle}: {why}")))? }
         }
         Wanted::Unpin => Order::Unpin,

@@ -2,7 +2,7 @@
 //! what it said itself, and nothing that a spoke made up.
 
 use aws_lc_rs::hmac;
-use hub_core::admit::Vouch;
+use hub_core::sync::admission::Vouch;
 use proto_model::Fence;
 use zeroize::Zeroizing;
 

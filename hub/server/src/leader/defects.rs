@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::catalog::Defect;
+use hub_core::source::catalog::Defect;
 use proto_model::{Digest, limits};
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use hub_core::command::Command;
+use hub_core::state::command::Command;
 use hub_raft::Leader as Leads;
 use proto_model::limits;
 use tokio::task::JoinSet;

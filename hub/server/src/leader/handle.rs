@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-use hub_core::command::{Act, Command};
-use hub_core::fleet::SessionId;
+use hub_core::state::SessionId;
+use hub_core::state::command::{Act, Command};
 use proto_model::{Report, limits};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::catalog::Catalog;
-use hub_core::fleet::{Bundle, Fleet};
-use hub_core::hearing::{Contact, Hearing};
-use hub_core::lead::Waiting;
-use hub_core::plan;
-use hub_core::view::Memory as _;
+use hub_core::leader::liveness::{Contact, Hearing};
+use hub_core::leader::proposals::Waiting;
+use hub_core::planner;
+use hub_core::source::catalog::Catalog;
+use hub_core::state::{Bundle, Fleet};
+use hub_core::status::Memory as _;
 use proto_model::{Digest, limits};
 use tracing::{info, warn};
 
@@ -70,7 +70,7 @@ impl Lookout {
         self.say_apart(is_apart);
         let minute = (!is_apart).then_some(now / 60_000);
         self.read(fleet, bodies);
-        let maintenance = plan::maintenance(fleet, self.catalogs.values().map(|catalog| &**catalog));
+        let maintenance = planner::maintenance(fleet, self.catalogs.values().map(|catalog| &**catalog));
         waiting.look_around(fleet, heard, Arc::new(maintenance), minute);
         true
     }
@@ -120,8 +120,8 @@ impl Lookout {
 
 #[cfg(test)]
 mod tests {
-    use hub_core::catalog::spec::RolloutPolicySpec;
-    use hub_core::rollout::{Rollout, State};
+    use hub_core::source::catalog::spec::RolloutPolicySpec;
+    use hub_core::state::rollout::{Rollout, State};
 
     use super::*;
 

@@ -1,5 +1,5 @@
 //! The leader's loop: the only proposer, with one entry under way. What waits (reports, commands,
-//! publishes) is folded by `hub_core::lead`, which decides what the next entry is.
+//! publishes) is folded by `hub_core::leader::proposals`, which decides what the next entry is.
 //!
 //! It runs at every replica. While another one leads, what is asked here is brought there
 //! ([`follow`]); who begins to lead begins anew, with nothing but Fleet and what its spokes said.
@@ -14,10 +14,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::catalog::Guard;
-use hub_core::command::{Command, Entry};
-use hub_core::fleet::Fleet;
-use hub_core::lead::{Next, Waiting};
+use hub_core::leader::proposals::{Next, Waiting};
+use hub_core::source::catalog::Guard;
+use hub_core::state::Fleet;
+use hub_core::state::command::{Command, Entry};
 use hub_raft::{Leader as Leads, ProposeError};
 use proto_model::{Report, limits};
 use tokio::sync::{mpsc, oneshot, watch};

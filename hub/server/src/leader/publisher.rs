@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use hub_core::catalog::{Catalog, Defect, Guard};
-use hub_core::command::{Command, Entry, Pair};
-use hub_core::fleet::{Cluster, Fleet};
-use hub_core::publish::{self, Head};
-use hub_core::release::{self, ClusterFacts, Common, Goals, Inputs, RenderInput, Renderings, Tools};
+use hub_core::desired::publish::{self, Head};
+use hub_core::desired::{self, ClusterFacts, Common, Goals, Inputs, RenderInput, Renderings, Tools};
+use hub_core::source::catalog::{Catalog, Defect, Guard};
+use hub_core::state::command::{Command, Entry, Pair};
+use hub_core::state::{Cluster, Fleet};
 use hub_store::Kind;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
@@ -39,7 +39,7 @@ pub struct Prepared {
     /// Digest of the catalog's body.
     pub catalog_digest: Digest,
     /// What its bundles are rendered from.
-    pub wanted: Arc<release::Wanted>,
+    pub wanted: Arc<desired::Wanted>,
     /// What was rendered.
     pub renderings: Renderings,
     /// The programs that rendered.
@@ -372,8 +372,8 @@ fn say(
     let common = made.common();
     let before = last.filter(|_| is_roomy).map(|last| (last, last.common()));
     let last =
-        before.as_ref().map(|(last, common)| release::Last { inputs: last.inputs(common), bundles: &last.bundles });
-    let mut goals = release::goals_after(made.inputs(&common), guard, last);
+        before.as_ref().map(|(last, common)| desired::Last { inputs: last.inputs(common), bundles: &last.bundles });
+    let mut goals = desired::goals_after(made.inputs(&common), guard, last);
     let missing = std::mem::take(&mut goals.missing);
     if !is_roomy {
         hold_crowded(fleet, &made.head.catalog, &mut goals);

@@ -3,7 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use hub_core::plan::Around;
+use hub_core::planner::Around;
 
 /// What was seen last, and since when fleet time runs on; `None`: it stands still.
 #[derive(Debug, Default)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use hub_core::fleet::SessionId;
-use hub_core::view::Connection;
+use hub_core::state::SessionId;
+use hub_core::status::Connection;
 use proto_model::Report;
 
 use super::{SourceState, unix_millis};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::check::{Facts, Identities};
-use hub_core::command::Pair;
-use hub_core::plan::Around;
-use hub_core::view::{Connection, Defect, Memory};
+use hub_core::planner::Around;
+use hub_core::planner::guard::{Facts, Identities};
+use hub_core::state::command::Pair;
+use hub_core::status::{Connection, Defect, Memory};
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Report};
 

@@ -5,15 +5,14 @@ use std::time::Instant;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use hub_core::command::Command;
-use hub_core::fleet::Fleet;
+use hub_core::state::Fleet;
+use hub_core::state::command::Command;
 use hub_store::SealingKey;
 use proto_model::token::is_address;
 use proto_model::{Digest, limits};
 use proto_wire::SERVER_NAME;
 use proto_wire::peer::admission_client::AdmissionClient;
-use proto_wire::peer::admission_server;
-use proto_wire::peer::{JoinRequest, JoinResponse};
+use proto_wire::peer::{JoinRequest, JoinResponse, admission_server};
 use serde::{Deserialize, Serialize};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 use tonic::{Request, Response, Status};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hub_core::fleet::LEVEL;
-use hub_core::plan::Around;
-use hub_core::view::Connection;
+use hub_core::planner::Around;
+use hub_core::state::LEVEL;
+use hub_core::status::Connection;
 use prost::Message as _;
 use proto_model::limits;
 use proto_wire::peer::{ClusterMemory, Memory, RememberRequest, SourceMemory};

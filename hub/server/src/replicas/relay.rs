@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::command::{Command, Entry};
-use hub_core::fleet::SessionId;
-use hub_core::lead::is_news;
+use hub_core::leader::proposals::is_news;
+use hub_core::state::SessionId;
+use hub_core::state::command::{Command, Entry};
 use proto_model::delta::ToHub;
 use proto_model::{Report, limits};
 use proto_wire::peer::command_response::Outcome;

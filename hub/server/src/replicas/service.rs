@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
-use hub_core::command::{Command, Entry};
-use hub_core::fleet::Cluster;
+use hub_core::state::Cluster;
+use hub_core::state::command::{Command, Entry};
 use prost::Message as _;
 use proto_model::limits;
 use proto_wire::control::DiffRequest;
@@ -22,12 +22,11 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::client::REMOVED;
 use super::{bodies, memory, relay};
-use crate::control;
-use crate::hooks;
 use crate::hub::Hub;
 use crate::identity::Name;
 use crate::leader::Refused;
 use crate::tls::Remote;
+use crate::{control, hooks};
 
 /// The service that other replicas call.
 #[derive(Clone)]

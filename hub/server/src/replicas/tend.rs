@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hub_core::command::Command;
-use hub_core::fleet::{LEVEL, agreed};
+use hub_core::state::command::Command;
+use hub_core::state::{LEVEL, agreed};
 use hub_raft::{ChangeError, Member};
 use proto_model::limits;
 use proto_wire::peer::ReadyRequest;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::release::RenderInput;
+use hub_core::desired::RenderInput;
 
 /// Renderings that are done together.
 #[derive(Debug, Default, PartialEq)]
@@ -87,7 +87,7 @@ pub(super) fn first_within(
 
 #[cfg(test)]
 mod tests {
-    use hub_core::release::InputFile;
+    use hub_core::desired::InputFile;
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::fleet::Fleet;
-use hub_core::release::{ClusterFacts, Combination, Instance, RenderInput, Renderings};
+use hub_core::desired::{ClusterFacts, Combination, Instance, RenderInput, Renderings};
+use hub_core::state::Fleet;
 use proto_model::{Digest, Object};
 
 use crate::bodies::Bodies;

@@ -8,10 +8,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hub_core::catalog::Catalog;
-use hub_core::catalog::spec::{OnRewind, SourceSpec, Verify};
-use hub_core::command::Command;
-use hub_core::fleet::Fleet;
+use hub_core::source::catalog::Catalog;
+use hub_core::source::catalog::spec::{OnRewind, SourceSpec, Verify};
+use hub_core::state::Fleet;
+use hub_core::state::command::Command;
 use hub_git::{Fetcher, Signers};
 use hub_store::Kind;
 use proto_model::{Digest, limits};
@@ -311,8 +311,8 @@ impl Manager {
             catalog: Arc::new(catalog),
             catalog_digest,
             wanted: Arc::default(),
-            renderings: hub_core::release::Renderings::default(),
-            tools: hub_core::release::Tools::default(),
+            renderings: hub_core::desired::Renderings::default(),
+            tools: hub_core::desired::Tools::default(),
             defects: Vec::new(),
             notes: Vec::new(),
         })
@@ -380,7 +380,7 @@ mod tests {
 
     fn fleet(root: &str, others: &[&str], bundles: &[&str]) -> Fleet {
         let mut fleet = Fleet::new("h");
-        let source = |url: &str| hub_core::fleet::Source { url: url.into(), ..Default::default() };
+        let source = |url: &str| hub_core::state::Source { url: url.into(), ..Default::default() };
         fleet.sources.insert(ROOT.into(), source(root));
         others.iter().for_each(|name| drop(fleet.sources.insert((*name).into(), source("https://h/x"))));
         bundles.iter().for_each(|name| drop(fleet.bundles.insert((*name).into(), Arc::default())));

@@ -18,9 +18,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::catalog::spec::May;
-use hub_core::command::Command;
-use hub_core::release::RenderInput;
+use hub_core::desired::RenderInput;
+use hub_core::source::catalog::spec::May;
+use hub_core::state::command::Command;
 use hub_git::{Fetcher, Place, Schedule, Signers};
 use proto_model::Digest;
 use tracing::{info, warn};
@@ -200,7 +200,7 @@ async fn reached(instant: Option<Instant>) {
 }
 
 /// The rewind that an operator approved and that was not followed yet.
-fn approved<'a>(fleet: &'a hub_core::fleet::Fleet, source: &str, given: Option<&str>) -> Option<&'a str> {
+fn approved<'a>(fleet: &'a hub_core::state::Fleet, source: &str, given: Option<&str>) -> Option<&'a str> {
     let rewind = fleet.sources.get(source)?.rewind.as_ref()?;
     let waits = rewind.approved && given != Some(&rewind.commit);
     waits.then_some(rewind.commit.as_str())

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-use hub_core::catalog::{self, Catalog, Defect};
-use hub_core::fleet::Fleet;
-use hub_core::release::{
+use hub_core::desired::{
     self, ClusterFacts, Clusters, Combination, Common, Recipe, RenderInput, Renderings, Rules, Tools, Turns,
 };
-use hub_core::select::Index;
-use hub_core::snapshot::{Snapshot, is_declaration};
+use hub_core::source::catalog::{self, Catalog, Defect};
+use hub_core::source::selector::Index;
+use hub_core::source::tree::{Snapshot, is_declaration};
+use hub_core::state::Fleet;
 use hub_store::Kind;
 use proto_model::{Digest, limits};
 use tokio::task::spawn_blocking;
@@ -215,7 +215,7 @@ impl Preparer {
     }
 
     /// The recipes; whatever files they follow from are read on the way.
-    async fn wanted(&self, catalog: &Arc<Catalog>, snapshot: &mut Snapshot) -> Result<release::Wanted, String> {
+    async fn wanted(&self, catalog: &Arc<Catalog>, snapshot: &mut Snapshot) -> Result<desired::Wanted, String> {
         let mut room = limits::FOLLOWED_BYTES_MAX as u64;
         // A file names the next, as deep as charts and kustomizations may go: there are no more turns.
         let mut turns = Turns::default();

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::future::join_all;
-use hub_core::catalog::Defect;
-use hub_core::release::lock::{LOCK_FILE, Origin};
-use hub_core::release::{RenderInput, Rendering};
-use hub_core::snapshot::Snapshot;
+use hub_core::desired::lock::{LOCK_FILE, Origin};
+use hub_core::desired::{RenderInput, Rendering};
+use hub_core::source::catalog::Defect;
+use hub_core::source::tree::Snapshot;
 use hub_render::{Rendered, Unrendered};
 use hub_store::Kind;
 use proto_model::{Digest, Object};
@@ -226,7 +226,7 @@ fn store(rendered: Rendered, bodies: &Bodies) -> Result<Rendering, String> {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use hub_core::release::{Chart, Helm, How};
+    use hub_core::desired::{Chart, Helm, How};
 
     use super::super::under_way::{Came, UnderWay};
     use super::*;

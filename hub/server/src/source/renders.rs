@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub_core::catalog::Defect;
-use hub_core::fleet::Fleet;
-use hub_core::release::{RenderInput, Rendering, Renderings};
-use hub_core::snapshot::Snapshot;
+use hub_core::desired::{RenderInput, Rendering, Renderings};
+use hub_core::source::catalog::Defect;
+use hub_core::source::tree::Snapshot;
+use hub_core::state::Fleet;
 use proto_model::{Digest, limits};
 use tokio::sync::Semaphore;
 use tokio::time::sleep_until;

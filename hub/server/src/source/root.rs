@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use hub_core::catalog::check_url;
-use hub_core::command::Command;
-use hub_core::fleet::Fleet;
+use hub_core::source::catalog::check_url;
+use hub_core::state::Fleet;
+use hub_core::state::command::Command;
 use hub_git::Fetcher;
 use proto_model::limits;
 use tokio::sync::watch;

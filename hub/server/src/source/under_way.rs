@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::FutureExt as _;
 use futures::stream::{SelectAll, Stream, StreamExt as _, once};
-use hub_core::release::RenderInput;
+use hub_core::desired::RenderInput;
 use proto_model::Digest;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use hub_core::catalog::Defect;
-use hub_core::release::RenderInput;
+use hub_core::desired::RenderInput;
+use hub_core::source::catalog::Defect;
 use proto_model::{Digest, limits};
 
 /// What is to be tried again, by the digest of its input.

@@ -1,6 +1,6 @@
 //! Whether a spoke that says Hello is served here.
 
-use hub_core::admit::{self, Admitted, Denied};
+use hub_core::sync::admission::{self, Admitted, Denied};
 use proto_model::delta::{Hello, Refusal};
 use tracing::{error, warn};
 
@@ -11,7 +11,7 @@ use crate::identity::Peer;
 /// Checks a Hello against Fleet; gives the session that it may open.
 pub(super) async fn admitted(hub: &Hub, cluster: &str, peer: &Peer, hello: &Hello) -> Result<Admitted, End> {
     let state = hub.state();
-    let known = match admit::standing(state.fleet(), cluster, peer.key) {
+    let known = match admission::standing(state.fleet(), cluster, peer.key) {
         Ok(known) => known,
         // Who joined a moment ago may not be known here yet: the leader's word counts.
         Err(_) if !hub.replicas.leads() => return Err(End::Elsewhere),
@@ -19,7 +19,7 @@ pub(super) async fn admitted(hub: &Hub, cluster: &str, peer: &Peer, hello: &Hell
     };
     let confirmed = hub.node.confirmed(cluster, known.incarnation);
     let mac = &hub.identity.mac;
-    match admit::admit(state.fleet(), known, cluster, hello, mac, confirmed) {
+    match admission::admit(state.fleet(), known, cluster, hello, mac, confirmed) {
         Ok(admitted) => Ok(admitted),
         Err(Denied::Refused(reason)) => Err(End::Refused(reason)),
         // This replica may only be behind; the leader is not.
@@ -35,8 +35,8 @@ pub(super) async fn admitted(hub: &Hub, cluster: &str, peer: &Peer, hello: &Hell
             Err(End::Refused(Refusal::ForeignFence))
         }
         Err(Denied::Quarantined(reason)) => {
-            let refusal = admit::refusal(reason);
-            let command = admit::quarantine(state.fleet(), known, cluster, reason);
+            let refusal = admission::refusal(reason);
+            let command = admission::quarantine(state.fleet(), known, cluster, reason);
             if let Err(error) = hub.leader.command(command).await {
                 // It may be about a cluster that was replaced meanwhile.
                 warn!(cluster, reason = refusal.message(), %error, "a quarantine is not in the log");

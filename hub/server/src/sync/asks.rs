@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use proto_model::ask::{Answer, BundleDiff};
 use proto_model::limits;
+use proto_model::live_diff::{Answer, BundleDiff};
 use tokio::sync::oneshot;
 
 /// What comes of an ask: the spoke's answer, or why it gave none.

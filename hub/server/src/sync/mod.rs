@@ -1,5 +1,5 @@
 //! The streams of the spokes: each is a task that moves messages between the transport and
-//! `hub_core::session`, which decides.
+//! `hub_core::sync::session`, which decides.
 //!
 //! A stream holds one message at most; the next is made when the transport has taken it. What
 //! changes meanwhile is not queued: the newest state is looked at when there is room.

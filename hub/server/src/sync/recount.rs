@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use hub_core::check::{Facts as _, Identities};
-use hub_core::command::{Command, Recounted};
-use hub_core::fleet::SessionId;
-use hub_core::recount::{self, Difference, Spoke};
+use hub_core::planner::guard::{Facts as _, Identities};
+use hub_core::state::SessionId;
+use hub_core::state::command::{Command, Recounted};
+use hub_core::sync::resync::{self, Difference, Spoke};
 use hub_store::{Kind, StoreError};
 use proto_model::delta::Recount;
 use proto_model::{Digest, Report, Variables, limits};
@@ -65,7 +65,7 @@ impl Counting {
 /// Bodies as they lie in the store: what is in memory may be gone there.
 struct Stored<'a>(&'a Bodies);
 
-impl recount::Bodies for Stored<'_> {
+impl resync::Bodies for Stored<'_> {
     fn variables(&self, digest: &Digest) -> Option<Arc<Variables>> {
         self.0.variables(digest)
     }
@@ -83,7 +83,7 @@ impl recount::Bodies for Stored<'_> {
 fn compared(hub: &Hub, spoke: Spoke<'_>, told: Vec<Recount>) -> Result<(Vec<Recounted>, Vec<Digest>), StoreError> {
     let state = hub.state();
     let Difference { commands, variables, identities } =
-        recount::compare(state.fleet(), spoke, told, &Stored(&hub.bodies));
+        resync::compare(state.fleet(), spoke, told, &Stored(&hub.bodies));
     let variables = variables.iter().map(|body| (Digest::of(body), Kind::Variables, &**body));
     let identities = identities.iter().map(|body| (Digest::of(body), Kind::Identities, &**body));
     let all: Vec<(Digest, Kind, &[u8])> = variables.chain(identities).collect();

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use hub_core::admit;
-use hub_core::command::Command;
-use hub_core::fleet::{Cluster, Fleet, SessionId};
-use hub_core::lead::is_news;
-use hub_core::session::{Item, News, Session, Target, told};
+use hub_core::leader::proposals::is_news;
+use hub_core::state::command::Command;
+use hub_core::state::{Cluster, Fleet, SessionId};
+use hub_core::sync::admission;
+use hub_core::sync::session::{Item, News, Session, Target, told};
 use prost::Message as _;
 use proto_model::delta::{Hello, Refusal, ToHub, ToSpoke};
 use proto_model::{Fence, Report, limits};
@@ -185,7 +185,7 @@ impl<'a> Live<'a> {
         stream: Arc<node::Stream>,
     ) -> Result<Self, End> {
         let state = hub.state();
-        let known = admit::standing(state.fleet(), cluster, peer.key).map_err(End::Refused)?;
+        let known = admission::standing(state.fleet(), cluster, peer.key).map_err(End::Refused)?;
         if known.incarnation != id.incarnation {
             return Err(End::Refused(Refusal::Retry));
         }
@@ -299,7 +299,7 @@ impl<'a> Live<'a> {
 
     /// Not part of `attach`, because the hub may reach the level that stores the rules while the stream is open.
     async fn store_spoke_rules(&mut self) {
-        let command = admit::spoke_rules(self.hub.state().fleet(), self.cluster, self.id, self.apply_rules);
+        let command = admission::spoke_rules(self.hub.state().fleet(), self.cluster, self.id, self.apply_rules);
         if let Some(command) = command
             && let Err(error) = self.hub.leader.command(command).await
         {
@@ -391,7 +391,7 @@ impl<'a> Live<'a> {
     /// Fleet changed: is this spoke still served, and what must it hold now?
     fn look_again(&mut self) -> Result<(), End> {
         let state = self.hub.state();
-        let known = admit::standing(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
+        let known = admission::standing(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
         if known.incarnation != self.id.incarnation {
             return Err(End::Refused(Refusal::Retry));
         }
@@ -424,7 +424,7 @@ impl<'a> Live<'a> {
     /// Signs the enrolled key anew. Another key must join, with a token.
     fn renew(&mut self, csr: &[u8]) -> Result<(), End> {
         let state = self.hub.state();
-        admit::standing(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
+        admission::standing(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
         let request = Request::parse(csr).map_err(|error| End::Broken(error.to_string()))?;
         if request.key() != self.peer.key {
             return Err(End::Broken("a renewal must be for the enrolled key".into()));

@@ -14,7 +14,7 @@ use hub_server::{Running, start_with};
 use proto_model::assign::{self, Entry, RULES};
 use proto_model::delta::{Delta, HeldEntry, Hello, Refusal, ToHub, ToSpoke, level};
 use proto_model::token::JoinToken;
-use proto_model::{Digest, Fence, Health, Report, Sync, ask};
+use proto_model::{Digest, Fence, Health, Report, Sync, live_diff};
 use proto_wire::control::control_client::ControlClient;
 use proto_wire::control::execute_request::Command as Operator;
 use proto_wire::control::{CreateJoinToken, ExecuteRequest, ExecuteResponse, StatusRequest, StatusResponse};
@@ -197,7 +197,7 @@ impl World {
             entries: BTreeMap::new(),
             reports: BTreeMap::new(),
             bodies: BTreeMap::new(),
-            asks: ask::VERSION,
+            asks: live_diff::VERSION,
             delta_bytes: 0,
         }
     }

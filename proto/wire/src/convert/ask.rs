@@ -1,7 +1,7 @@
 //! Answers: what a spoke says when it is asked.
 
-use proto_model::ask::{Answer, BundleDiff, Change, FieldDiff, ObjectDiff};
 use proto_model::limits;
+use proto_model::live_diff::{Answer, BundleDiff, Change, FieldDiff, ObjectDiff};
 
 use super::report::{read_identity, write_identity};
 use super::{WireError, at_most, optional_bytes, optional_digest, required, some_text};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use proto_model::annotations::Prune;
 use proto_model::delta::Recount;
 use proto_model::limits;
-use proto_model::wishes::Prune;
 
 use super::delta::{read_entry, write_entry};
 use super::report::{read_identity, write_identity};

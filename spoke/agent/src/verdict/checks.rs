@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proto_model::HealthCheck;
 use proto_model::health_check::{BadExpression, Expression, LabelRule, LabelTest};
 use serde::Deserialize;
-use spoke_core::health::Checks;
+use spoke_core::object::health::Checks;
 
 /// Why a text holds no checks.
 #[derive(Debug, thiserror::Error)]

@@ -5,18 +5,17 @@ use proto_model::protocol_text::WAITS_FOR_BUNDLE;
 use proto_model::variant::{Dependency, Drift, Until};
 use proto_model::{Health, Identity, ObjectProblem, limits};
 
-use super::Agent;
 use super::bundle::{Bundle, Plan, Ready, Trouble, holds_up};
 use super::done::Errand;
 use super::draft::{Draft, Then};
-use super::rehearse;
 use super::remove::Which;
 use super::slot::Slot;
 use super::step::Step;
 use super::suspend::looks;
-use crate::diff::{Sight, Verdict, Why};
-use crate::order::Stage;
-use crate::owner::{self, Ownership};
+use super::{Agent, rehearse};
+use crate::object::diff::{Sight, Verdict, Why};
+use crate::object::order::Stage;
+use crate::object::owner::{self, Ownership};
 use crate::port::{Kind, Op, Reason};
 
 /// What of the rest of the machine a bundle's decisions depend on.
@@ -290,7 +289,7 @@ impl Agent {
             };
             is_clear &= trouble.as_ref().is_some_and(|trouble| trouble.reason == Some(Reason::NoSuchKind));
             if let Some(trouble) = &trouble {
-                problems.push(crate::report::problem(&identity, trouble.is_final, &trouble.message));
+                problems.push(crate::status::report::problem(&identity, trouble.is_final, &trouble.message));
             }
             match trouble {
                 Some(trouble) if trouble.retry_at > now => {

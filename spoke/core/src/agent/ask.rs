@@ -6,16 +6,16 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use proto_model::ask::{Answer, BundleDiff, Change, ObjectDiff, compare};
 use proto_model::assign::Entry;
 use proto_model::delta::ToHub;
+use proto_model::live_diff::{Answer, BundleDiff, Change, ObjectDiff, compare};
 use proto_model::{Identity, limits, name as names};
 use serde_json::Value as Json;
 
 use super::bundle::{Bundle, Plan};
 use super::done::{Errand, failure_of};
 use super::{Agent, Effect};
-use crate::owner;
+use crate::object::owner;
 use crate::port::{Live, Op, Outcome};
 
 /// What a spoke answers when its hub asks.

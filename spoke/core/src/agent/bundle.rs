@@ -9,13 +9,13 @@ use serde_json::Value as Json;
 
 use super::slot::Slot;
 use super::step::Step;
-use crate::diff::{Sight, Verdict, Why};
-use crate::health::{Assessment, Checks};
-use crate::inventory::{Hooks, Inventory, Spent};
-use crate::order;
+use crate::ledger::inventory::{Hooks, Inventory, Spent};
+use crate::object::diff::{Sight, Verdict, Why};
+use crate::object::health::{Assessment, Checks};
+use crate::object::order;
+use crate::object::target::Mentioned;
 use crate::port::{Failure, Kind, Reason};
 use crate::retry;
-use crate::target::Mentioned;
 
 /// What was tried when something failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

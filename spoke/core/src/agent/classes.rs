@@ -6,7 +6,7 @@ use proto_model::{GroupKind, Identity, limits};
 use super::Agent;
 use super::done::Errand;
 use super::slot::Slot;
-use crate::diff::Sight;
+use crate::object::diff::Sight;
 use crate::port::{Live, Op, Outcome};
 
 /// What is known of the class of a claim.

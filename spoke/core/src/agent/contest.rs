@@ -11,13 +11,11 @@ use serde_json::Value as Json;
 use super::Agent;
 use super::draft::shown;
 use super::slot::Slot;
-use crate::diff::{Sight, Verdict, Why};
-use crate::ignore::Path;
-use crate::lost;
-use crate::managed;
+use crate::object::diff::{Sight, Verdict, Why};
+use crate::object::ignore::Path;
+use crate::object::{competing_manager, lost_fields, managed_fields};
 use crate::port::Live;
 use crate::retry;
-use crate::rival;
 
 /// One time that an object was put right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,13 +121,13 @@ impl Agent {
     pub(super) fn name_rival(&mut self, name: &str, identity: &Identity, live: &Live) {
         let manager = names::field_manager(name);
         let wanted = self.sent(name, identity, live).unwrap_or_default();
-        let found = live.object.as_ref().and_then(|object| rival::rival(object, &manager, &wanted));
+        let found = live.object.as_ref().and_then(|object| competing_manager::rival(object, &manager, &wanted));
         let who = found.map_or_else(|| "another field manager".to_owned(), |found| format!("field manager {found}"));
         let (fields, left) = (taken(live, &manager, &wanted), left_on(live, &manager));
         let object = live.object.as_deref().unwrap_or(&Json::Null);
-        let has_any = managed::entries(object).any(|entry| entry.is_of(&manager));
+        let has_any = managed_fields::entries(object).any(|entry| entry.is_of(&manager));
         let place = match has_any && !fields.is_empty() {
-            true => format!(" at {}", shown(&fields.iter().map(lost::pointer).collect())),
+            true => format!(" at {}", shown(&fields.iter().map(lost_fields::pointer).collect())),
             // Everything was taken.
             false => String::new(),
         };
@@ -167,7 +165,7 @@ impl Agent {
             return None;
         }
         slot.is_sparing = true;
-        Some(lost::without(&sent, &spared))
+        Some(lost_fields::without(&sent, &spared))
     }
 }
 
@@ -179,6 +177,6 @@ fn left_on(live: &Live, manager: &str) -> Option<Digest> {
 /// What of a manifest is not ours on a live object.
 fn taken(live: &Live, manager: &str, manifest: &Json) -> BTreeSet<Path> {
     let object = live.object.as_deref().unwrap_or(&Json::Null);
-    let ours = managed::entries(object).find(|entry| entry.is_of(manager));
-    lost::lacking(ours.and_then(managed::Entry::fields).unwrap_or(&Json::Null), manifest)
+    let ours = managed_fields::entries(object).find(|entry| entry.is_of(manager));
+    lost_fields::lacking(ours.and_then(managed_fields::Entry::fields).unwrap_or(&Json::Null), manifest)
 }

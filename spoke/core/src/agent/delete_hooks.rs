@@ -8,8 +8,9 @@ use proto_model::{Health, Identity, ObjectProblem, Permit};
 use super::bundle::{Bundle, Plan};
 use super::slot::Slot;
 use super::{Agent, act, permit, plan};
-use crate::hook_run::{HookRun, Phase};
-use crate::{report, target};
+use crate::object::hook_run::{HookRun, Phase};
+use crate::object::target;
+use crate::status::report;
 
 impl Agent {
     /// Cancels the delete hooks of a bundle that is orphaned, transfers objects or never deployed any: its workload is not being

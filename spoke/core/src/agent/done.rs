@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proto_model::wishes::Replace;
+use proto_model::annotations::Replace;
 use proto_model::{Digest, GroupKind, Identity, Wishes, limits, name as names};
 
 use super::Agent;
@@ -13,9 +13,9 @@ use super::draft::{Draft, Taking};
 use super::rehearse::{Question, advised};
 use super::scaling::Scaling;
 use super::takeover::Adoption;
-use crate::diff::{Seen, Sight};
-use crate::health::{self, Checks};
-use crate::order;
+use crate::object::diff::{Seen, Sight};
+use crate::object::health::{self, Checks};
+use crate::object::order;
 use crate::port::{Failure, Kind, Live, Outcome, Reason};
 
 /// What a request is for.

@@ -15,12 +15,11 @@ use super::bundle::{Attempt, Plan, Trouble};
 use super::done::{Errand, failure_of};
 use super::rehearse::under_another_name;
 use super::scaling::Asking;
-use crate::diff::{Seen, Why};
-use crate::ignore::{self, REPLICAS};
-use crate::inventory::Former;
-use crate::lost;
-use crate::managed;
-use crate::owner::{self, Ownership};
+use crate::ledger::inventory::Former;
+use crate::object::diff::{Seen, Why};
+use crate::object::ignore::{self, REPLICAS};
+use crate::object::owner::{self, Ownership};
+use crate::object::{lost_fields, managed_fields};
 use crate::port::{Live, Op, Outcome, Reason};
 
 /// What is done with a draft.
@@ -45,7 +44,7 @@ pub(super) struct Draft {
 pub(super) struct Taking {
     pub(super) draft: Draft,
     live: Box<Live>,
-    own: managed::Own,
+    own: managed_fields::Own,
 }
 
 impl Agent {
@@ -54,9 +53,9 @@ impl Agent {
         let Some(slot) = self.bundles.get(name).and_then(|bundle| bundle.slots.get(identity)) else {
             return false;
         };
-        let is_joint = || matches!(&slot.sight, crate::diff::Sight::Live(seen) if seen.joint);
+        let is_joint = || matches!(&slot.sight, crate::object::diff::Sight::Live(seen) if seen.joint);
         let is_scaled = || {
-            let is_seen = matches!(&slot.sight, crate::diff::Sight::Live(seen) if seen.scaled);
+            let is_seen = matches!(&slot.sight, crate::object::diff::Sight::Live(seen) if seen.scaled);
             is_seen && slot.is_scaled != Some(false)
         };
         let rules = self.contents.get(name).map(|content| &content.variant().settings.ignore);
@@ -149,9 +148,11 @@ impl Agent {
         let takes_all = self.adopt_policy(name, &live).is_none_or(|adopt| adopt == Adopt::Always);
         let leaves_rest = is_of_people && !takes_all && matches!(draft.then, Then::Apply(_));
         let own = if leaves_rest { self.marked_manifest(name, identity) } else { None };
-        let own = own.map(|manifest| managed::Own { manifest, fresh: Json::Null });
+        let own = own.map(|manifest| managed_fields::Own { manifest, fresh: Json::Null });
         let has_defaults = live.object.as_ref().is_some_and(|object| {
-            managed::have_items(object, |entry: managed::Entry<'_>| managed::is_of_people(entry.manager()))
+            managed_fields::have_items(object, |entry: managed_fields::Entry<'_>| {
+                managed_fields::is_of_people(entry.manager())
+            })
         });
         match own {
             Some(own) if has_defaults => self.ask_defaults(Taking { draft, live: Box::new(live), own }),
@@ -192,7 +193,7 @@ impl Agent {
         self.move_fields(draft, *live, Some(&own));
     }
 
-    fn move_fields(&mut self, draft: Draft, live: Live, own: Option<&managed::Own>) {
+    fn move_fields(&mut self, draft: Draft, live: Live, own: Option<&managed_fields::Own>) {
         let (name, identity) = (&draft.bundle, &draft.identity);
         let manager = names::field_manager(name);
         let slot = self.bundles.get(name).and_then(|bundle| bundle.slots.get(identity));
@@ -211,18 +212,18 @@ impl Agent {
                     Former::People => None,
                 };
                 let is_of_release = self.is_of_helm_release(name, &live);
-                let is_former = |entry: managed::Entry<'_>| match &before {
+                let is_former = |entry: managed_fields::Entry<'_>| match &before {
                     Some(before) => entry.is_of(before),
                     // As with `helm upgrade`, fields that were added by hand stay.
                     None if is_of_release && entry.manager().starts_with("kubectl") => false,
-                    None => managed::is_of_people(entry.manager()),
+                    None => managed_fields::is_of_people(entry.manager()),
                 };
-                managed::taken_over(object, &manager, &api_version(identity, &live.version), own, is_former)
+                managed_fields::taken_over(object, &manager, &api_version(identity, &live.version), own, is_former)
             }
             // What Git drops goes, whoever applied the same by hand meanwhile.
             (None, Some(object), Then::Apply(Why::Content)) => {
                 let manifest = self.marked_manifest(name, identity);
-                manifest.and_then(|manifest| managed::dropped(object, &manager, &manifest))
+                manifest.and_then(|manifest| managed_fields::dropped(object, &manager, &manifest))
             }
             _ => None,
         };
@@ -361,8 +362,8 @@ impl Agent {
     fn is_only_left_alone(&self, name: &str, live: &Live, sent: &Json) -> bool {
         let manager = names::field_manager(name);
         let Some(object) = &live.object else { return false };
-        let ours = managed::entries(object).find(|entry| entry.is_of(&manager));
-        ours.and_then(managed::Entry::fields).is_some_and(|fields| lost::lacking(fields, sent).is_empty())
+        let ours = managed_fields::entries(object).find(|entry| entry.is_of(&manager));
+        ours.and_then(managed_fields::Entry::fields).is_some_and(|fields| lost_fields::lacking(fields, sent).is_empty())
     }
 
     /// What is there is taken for what was applied.
@@ -424,9 +425,13 @@ impl Agent {
         let removes_added = slot.is_strict() && draft.then != Then::Rehearse && slot.contest.is_none();
         let mut paths: Vec<_> = slot.manual_fields().filter(|_| removes_added).cloned().collect();
         if let Some(message) = slot.rejection.message.take() {
-            paths.extend(crate::leftover::find(&message, &self.marked_manifest(name, identity)?, object));
+            paths.extend(crate::object::leftover_fields::find(
+                &message,
+                &self.marked_manifest(name, identity)?,
+                object,
+            ));
         }
-        let claimed = managed::claimed(object, &names::field_manager(name), &paths)?;
+        let claimed = managed_fields::claimed(object, &names::field_manager(name), &paths)?;
         self.slot_mut(name, identity)?.has_claimed_fields = true;
         Some(claimed)
     }

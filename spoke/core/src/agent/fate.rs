@@ -4,9 +4,9 @@ use proto_model::Identity;
 
 use super::bundle::{Attempt, Trouble};
 use super::slot::Slot;
-use crate::diff::Sight;
-use crate::inventory::Former;
-use crate::prune;
+use crate::ledger::inventory::Former;
+use crate::object::diff::Sight;
+use crate::object::prune;
 
 /// What becomes of an object that its bundle wants no more.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,18 +1,17 @@
 //! Drives install and upgrade hooks, and deletes hooks that ask for it. A result is stored before its hook is deleted, so that the
 //! hook does not run again.
 
+use proto_model::annotations::{Prune, Replace};
 use proto_model::hook::{Event, Hook};
-use proto_model::wishes::{Prune, Replace};
 use serde_json::Value as Json;
 
 use super::Agent;
-use super::bundle::Bundle;
-use super::bundle::Plan;
+use super::bundle::{Bundle, Plan};
 use super::slot::Slot;
-use crate::diff::Sight;
-use crate::hook_run::{self, HookRun, Phase, Role};
-use crate::inventory::Hooks;
-use crate::pack::Content;
+use crate::ledger::inventory::Hooks;
+use crate::ledger::pack::Content;
+use crate::object::diff::Sight;
+use crate::object::hook_run::{self, HookRun, Phase, Role};
 
 impl Agent {
     /// Moves an install or upgrade to the run or phase that is due, and plans the bundle for it.
@@ -98,7 +97,7 @@ impl Bundle {
     /// uninstall do not count.
     fn was_deployed_before(&self) -> bool {
         let existed = |slot: &Slot| slot.tracked.former.is_some() || self.is_first_attempt && slot.exists();
-        let counts = |target: &crate::target::Target| {
+        let counts = |target: &crate::object::target::Target| {
             target.role == Role::Ordinary && target.wishes.prune != Prune::Keep && !target.wishes.create_only
         };
         let mut own = self.targets().filter(|(identity, _)| !proto_model::assign::is_protected(&identity.kind));

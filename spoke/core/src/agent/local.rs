@@ -8,10 +8,10 @@ use proto_model::{Health, Identity, ObjectProblem, limits};
 use super::bundle::{self, Plan};
 use super::slot::Slot;
 use super::{Agent, Now, Phase};
-use crate::diff::{Sight, Verdict};
 use crate::ledger;
-use crate::local::{Bundle, Explanation, HubLink, Line, Object, Owned, State, Status, Trouble};
-use crate::prune;
+use crate::object::diff::{Sight, Verdict};
+use crate::object::prune;
+use crate::status::local::{Bundle, Explanation, HubLink, Line, Object, Owned, State, Status, Trouble};
 
 /// What the shell knows and the machine does not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,9 +5,9 @@ use proto_model::{Identity, Wishes, name as names};
 use super::Agent;
 use super::bundle::{Attempt, Trouble};
 use super::done::failure_of;
-use crate::diff::{Seen, Sight, Verdict};
-use crate::inventory::Former;
-use crate::owner::{self, Ownership};
+use crate::ledger::inventory::Former;
+use crate::object::diff::{Seen, Sight, Verdict};
+use crate::object::owner::{self, Ownership};
 use crate::port::{Failure, Live, Outcome, Reason};
 
 impl Agent {

@@ -56,12 +56,12 @@ use std::ops::Bound;
 use proto_model::delta::{ToHub, ToSpoke};
 use proto_model::{GroupKind, Identity, limits};
 
-use crate::inbox::Contents;
 use crate::ledger::Ledger;
-use crate::local::Suspended;
+use crate::ledger::suspension::Order;
+use crate::object::target::Scopes;
 use crate::port::{Depth, Failure, Kind, Marked, Note, Observation, Op, Outcome, Write};
-use crate::suspend::Order;
-use crate::target::Scopes;
+use crate::session::inbox::Contents;
+use crate::status::local::Suspended;
 pub use ask::AskPolicy;
 use ask::Asking;
 use bundle::{Bundle, Trouble};

@@ -6,9 +6,9 @@ use proto_model::{GroupKind, Health, Identity, name as names};
 
 use super::slot::Slot;
 use super::{Agent, Effect, Phase};
-use crate::diff::{Seen, Sight};
-use crate::health;
-use crate::owner::{self, Owner, Ownership};
+use crate::object::diff::{Seen, Sight};
+use crate::object::health;
+use crate::object::owner::{self, Owner, Ownership};
 use crate::port::{Failure, Kind, Live, Observation, Reason};
 
 /// The watch of one kind.

@@ -10,9 +10,9 @@ use super::bundle::Bundle;
 use super::fate::Fate;
 use super::remove::Which;
 use super::slot::Slot;
-use crate::diff::Sight;
-use crate::inventory::Spent;
-use crate::prune;
+use crate::ledger::inventory::Spent;
+use crate::object::diff::Sight;
+use crate::object::prune;
 
 impl Agent {
     /// Objects that went by the permit of the present entry.

@@ -9,9 +9,9 @@ use serde_json::Value as Json;
 use super::Agent;
 use super::bundle::{Bundle, Plan, Ready};
 use super::slot::{Overruled, Slot};
-use crate::inventory::Tracked;
-use crate::owner::{self, Owner};
-use crate::target::{self, Wanted};
+use crate::ledger::inventory::Tracked;
+use crate::object::owner::{self, Owner};
+use crate::object::target::{self, Wanted};
 
 impl Agent {
     /// Works out what the bundles to look at want, before any of them acts: bundles that share an

@@ -10,7 +10,7 @@ use proto_model::{limits, name as names};
 
 use super::slot::Slot;
 use super::{Agent, Effect};
-use crate::inventory::Tracked;
+use crate::ledger::inventory::Tracked;
 use crate::port::{Failure, Kind, Live, Marked};
 use crate::retry;
 

@@ -5,7 +5,7 @@
 //! there yet, and an answer counts as a refusal only where nothing that comes before the object
 //! explains it. Once the first write was made, the writes themselves tell.
 
-use proto_model::wishes::Replace;
+use proto_model::annotations::Replace;
 use proto_model::{Digest, GroupKind, Identity, assign, limits, name as names};
 use serde_json::Value as Json;
 
@@ -15,9 +15,8 @@ use super::done::{Errand, failure_of};
 use super::draft::{Draft, Then};
 use super::slot::Slot;
 use super::step::Step;
-use crate::diff::{Sight, Verdict, Why};
-use crate::order;
-use crate::owner;
+use crate::object::diff::{Sight, Verdict, Why};
+use crate::object::{order, owner};
 use crate::port::{Failure, Op, Outcome, Reason};
 
 /// What is still to be asked.

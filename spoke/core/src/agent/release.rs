@@ -6,11 +6,10 @@ use serde_json::json;
 use super::Agent;
 use super::bundle::{Attempt, Trouble};
 use super::done::{Errand, failure_of};
-use crate::diff::Seen;
-use crate::managed;
-use crate::owner::{self, Ownership};
+use crate::object::diff::Seen;
+use crate::object::owner::{self, Ownership};
+use crate::object::{managed_fields, prune};
 use crate::port::{Live, OWNER_ANNOTATION, OWNER_LABEL, Op, Outcome};
-use crate::prune;
 
 impl Agent {
     /// Looks at an object that shall stay, to take our marks off it.
@@ -44,7 +43,7 @@ impl Agent {
         let patch = json!({"metadata": {
             "labels": {OWNER_LABEL: null},
             "annotations": {OWNER_ANNOTATION: null},
-            "managedFields": managed::released(object, &names::field_manager(name), identity.kind.is_shared()),
+            "managedFields": managed_fields::released(object, &names::field_manager(name), identity.kind.is_shared()),
         }});
         let Live { uid, resource_version, version, .. } = live.clone();
         let op = Op::Patch { identity: identity.clone(), version, uid, resource_version, patch };

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use proto_model::annotations::Replace;
 use proto_model::assign::Entry;
-use proto_model::wishes::Replace;
 use proto_model::{Identity, ObjectProblem, Permit};
 
 use super::Agent;
@@ -15,11 +15,11 @@ use super::fate::{Fate, await_heir, waits_for_leave};
 use super::permit::allowed;
 use super::slot::Slot;
 use super::step::Step;
-use crate::contents::Contents;
-use crate::diff::Sight;
-use crate::order;
+use crate::object::contents::Contents;
+use crate::object::diff::Sight;
+use crate::object::order;
+use crate::object::prune::{self, Others, Request, Verdict, Warrant};
 use crate::port::{Live, Op, Outcome};
-use crate::prune::{self, Others, Request, Verdict, Warrant};
 
 impl Agent {
     /// Takes a whole bundle away.

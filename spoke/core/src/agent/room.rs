@@ -11,9 +11,9 @@ use proto_model::{limits, report};
 use super::bundle::{Attempt, Trouble};
 use super::store::{Pending, Storing};
 use super::{Agent, Effect};
-use crate::inbox::Change;
-use crate::pack::Content;
+use crate::ledger::pack::Content;
 use crate::port::{Failure, Reason};
+use crate::session::inbox::Change;
 
 /// A change that was refused. Packs of it may be durable, the root that names them is not.
 #[derive(Debug)]

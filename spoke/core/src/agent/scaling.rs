@@ -9,8 +9,8 @@ use super::Agent;
 use super::done::{Errand, failure_of};
 use super::draft::Draft;
 use super::takeover::Adoption;
+use crate::object::scaler;
 use crate::port::{Kind, Live, Op, Outcome, Reason};
-use crate::scaler;
 
 /// What waits to be told whether something scales its object.
 #[derive(Clone, Debug)]

@@ -7,7 +7,7 @@ use proto_model::{GroupKind, Identity};
 use super::Agent;
 use super::bundle::{Attempt, Trouble};
 use super::done::{Errand, failure_of};
-use crate::order;
+use crate::object::order;
 use crate::port::{Kind, Op, Outcome};
 
 impl Agent {

@@ -2,15 +2,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use proto_model::ask;
 use proto_model::assign::RULES;
 use proto_model::delta::{self, Delta, Hello, Refusal, ToHub, ToSpoke};
-use proto_model::{Digest, Fence, limits, suspend};
+use proto_model::{Digest, Fence, limits, live_diff, suspend};
 
 use super::store::Pending;
 use super::tell::Essence;
 use super::{Agent, Effect, Phase};
-use crate::inbox::Inbox;
+use crate::session::inbox::Inbox;
 
 /// One stream to the hub, from Hello on.
 #[derive(Debug)]
@@ -83,7 +82,7 @@ impl Agent {
             cluster_uid: self.cluster_uid.clone(),
             rules: RULES,
             version: self.version.clone(),
-            asks: ask::VERSION,
+            asks: live_diff::VERSION,
             suspends: suspend::VERSION,
             suspended: !self.ledger.hub_suspensions.is_empty(),
             recounts: delta::RECOUNTS,
@@ -277,7 +276,7 @@ impl Agent {
 
     fn take_part(
         &mut self,
-        take: impl FnOnce(&mut Inbox, &crate::inbox::Contents) -> Result<(), String>,
+        take: impl FnOnce(&mut Inbox, &crate::session::inbox::Contents) -> Result<(), String>,
     ) -> Result<(), (u64, String)> {
         let Some(inbox) = self.session.as_mut().and_then(|session| session.inbox.as_mut()) else {
             return Ok(());

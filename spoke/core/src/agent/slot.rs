@@ -1,18 +1,18 @@
 //! One object of a bundle: what is wanted of it, what is known of it, and what follows.
 
-use proto_model::wishes::Prune;
+use proto_model::annotations::Prune;
 use proto_model::{Digest, Health, Identity, Wishes, limits};
 
 use super::bundle::{Attempt, Trouble};
 use super::classes::Class;
 use super::contest::{Contest, Correction};
-use crate::diff::{self, Seen, Sight, Verdict, Why};
-use crate::inventory::Tracked;
-use crate::leftover::Rejection;
-use crate::manual_fields;
-use crate::order::Stage;
+use crate::ledger::inventory::Tracked;
+use crate::object::diff::{self, Seen, Sight, Verdict, Why};
+use crate::object::leftover_fields::Rejection;
+use crate::object::manual_fields;
+use crate::object::order::Stage;
+use crate::object::target::Target;
 use crate::port::FieldPath;
-use crate::target::Target;
 
 /// One object of a bundle's inventory, with what is wanted and known of it.
 #[derive(Debug, Default)]

@@ -7,12 +7,12 @@ use proto_model::{Digest, Identity};
 use super::bundle::Bundle;
 use super::slot::Slot;
 use super::{Agent, Effect, Phase, recover};
-use crate::inbox::Contents;
-use crate::inventory::Inventory;
+use crate::ledger::inventory::Inventory;
+use crate::ledger::pack::Content;
 use crate::ledger::{self, Ledger, ROOT_KEY, Unreadable};
-use crate::pack::Content;
+use crate::object::target::Scopes;
 use crate::port::Kind;
-use crate::target::Scopes;
+use crate::session::inbox::Contents;
 
 /// What the records of a ledger say.
 struct Loaded {

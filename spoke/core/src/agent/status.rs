@@ -4,7 +4,7 @@ use proto_model::limits;
 
 use super::bundle::Bundle;
 use super::slot::Slot;
-use crate::diff::Sight;
+use crate::object::diff::Sight;
 use crate::port::Live;
 
 impl Slot {

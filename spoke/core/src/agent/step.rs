@@ -2,7 +2,7 @@
 
 use proto_model::Identity;
 
-use crate::diff::Why;
+use crate::object::diff::Why;
 
 /// One thing to do.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,20 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use proto_model::Identity;
 use proto_model::assign::Entry;
 use proto_model::delta::ToHub;
-use proto_model::limits;
+use proto_model::{Identity, limits};
 
 use super::bundle::{Attempt, Bundle, Plan, Trouble};
 use super::room::{PutOff, lacks_room};
 use super::{Agent, Effect, Phase};
-use crate::inbox::Change;
-use crate::inventory::{Inventory, Spent};
+use crate::ledger::inventory::{Inventory, Spent};
+use crate::ledger::pack::Content;
+use crate::ledger::suspension::CLUSTER;
 use crate::ledger::{self, Ledger, ROOT_KEY};
-use crate::pack::Content;
 use crate::port::{Failure, Reason, Write};
-use crate::suspend::CLUSTER;
+use crate::session::inbox::Change;
 
 /// A change that waits to be durable.
 #[derive(Debug)]

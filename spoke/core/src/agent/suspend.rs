@@ -10,18 +10,17 @@ use std::collections::BTreeMap;
 
 use proto_model::assign::Entry;
 use proto_model::protocol_text::{SUSPENDED_AT_HUB, SUSPENDED_LOCALLY};
-use proto_model::suspend as told;
-use proto_model::{ObjectProblem, limits, report};
+use proto_model::{ObjectProblem, limits, report, suspend as told};
 
 use super::bundle::{Bundle, Plan};
 use super::done::Errand;
 use super::slot::Slot;
 use super::step::Step;
 use super::{Agent, Effect, Phase};
-use crate::diff::{Sight, Verdict};
-use crate::local::{Suspended, time};
+use crate::ledger::suspension::{self, CLUSTER, Order, Origin, Suspension, Suspensions};
+use crate::object::diff::{Sight, Verdict};
 use crate::port::{Failure, Op, Outcome, Reason};
-use crate::suspend::{self, CLUSTER, Order, Origin, Suspension, Suspensions};
+use crate::status::local::{Suspended, time};
 
 /// What of suspensions is not in the ledger.
 #[derive(Debug, Default)]
@@ -145,7 +144,7 @@ impl Agent {
     }
 
     fn suspend(&mut self, bundle: Option<String>, span_millis: u64, reason: String, by: String) -> Result<(), String> {
-        suspend::check(span_millis, &reason, &by)?;
+        suspension::check(span_millis, &reason, &by)?;
         let scope = match bundle {
             Some(name) => self.named(&name)?,
             None => CLUSTER.to_owned(),

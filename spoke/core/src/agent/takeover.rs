@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use proto_model::ask::{Change, compare};
 use proto_model::assign::Entry;
+use proto_model::live_diff::{Change, compare};
 use proto_model::protocol_text::NOT_OWNED;
 use proto_model::variant::Adopt;
 use proto_model::{Identity, name as names};
@@ -15,10 +15,10 @@ use super::bundle::{Attempt, Plan, Trouble};
 use super::done::{Errand, failure_of};
 use super::draft::shown;
 use super::scaling::Asking;
-use crate::claim::{self, Claim};
-use crate::diff::{Seen, Sight};
-use crate::inventory::Former;
-use crate::owner::{self, Ownership};
+use crate::ledger::inventory::Former;
+use crate::object::diff::{Seen, Sight};
+use crate::object::foreign_owner::{self, Claim};
+use crate::object::owner::{self, Ownership};
 use crate::port::{Failure, Live, Op, Outcome, Reason};
 
 /// An adoption under way: nothing is changed by it.
@@ -43,9 +43,9 @@ impl Agent {
     /// Whether an object belongs to the Helm release that a bundle takes over. Helm does not annotate its hooks and CRDs with the release.
     pub(super) fn is_of_helm_release(&self, name: &str, live: &Live) -> bool {
         self.helm_release(name).zip(live.object.as_deref()).is_some_and(|((namespace, release), object)| {
-            claim::claims(object).iter().any(|claim| claim.is_of_helm_release(namespace, release))
+            foreign_owner::claims(object).iter().any(|claim| claim.is_of_helm_release(namespace, release))
                 || proto_model::object::annotation(object, proto_model::hook::HELM_HOOK).is_some()
-                || crate::order::is_definition(&live.identity.kind)
+                || crate::object::order::is_definition(&live.identity.kind)
         })
     }
 
@@ -75,7 +75,7 @@ impl Agent {
                 }
             }
             Ownership::Unmarked if adopt != Some(Adopt::Never) && !live.deleting && live.object.is_some() => {
-                let mut claims = live.object.as_deref().map(claim::claims).unwrap_or_default();
+                let mut claims = live.object.as_deref().map(foreign_owner::claims).unwrap_or_default();
                 if let Some((namespace, release)) = self.helm_release(name) {
                     claims.retain(|claim| !claim.is_of_helm_release(namespace, release));
                 }

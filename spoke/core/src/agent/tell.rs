@@ -8,10 +8,10 @@ use super::bundle::{Bundle, Plan};
 use super::session::Sent;
 use super::slot::Slot;
 use super::{Agent, Effect};
-use crate::diff::{Sight, Verdict};
+use crate::object::diff::{Sight, Verdict};
+use crate::object::prune;
 use crate::port::Reason;
-use crate::prune;
-use crate::report::{self, Circumstances, ObjectState, Summary};
+use crate::status::report::{self, Circumstances, ObjectState, Summary};
 
 impl Agent {
     /// Works out a bundle's report anew.
@@ -130,7 +130,7 @@ impl Agent {
                 summary.problems.push(report::problem(
                     identity,
                     false,
-                    &crate::manual_fields::describe(slot.manual_fields()),
+                    &crate::object::manual_fields::describe(slot.manual_fields()),
                 ));
             } else {
                 summary.problems_more += 1;

@@ -6,8 +6,8 @@ use proto_model::{Health, Identity, limits};
 use super::Agent;
 use super::bundle::Bundle;
 use super::slot::Slot;
-use crate::diff::Sight;
-use crate::inventory::Former;
+use crate::ledger::inventory::Former;
+use crate::object::diff::Sight;
 use crate::port::Reason;
 
 impl Agent {

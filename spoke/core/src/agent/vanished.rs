@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 
 use super::Agent;
 use super::done::Errand;
-use crate::health;
+use crate::object::health;
 use crate::port::{Kind, Op, Outcome};
 
 // After this many answers that a kind does not exist, its objects do not either, whoever had it: some ten seconds.

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use proto_model::{Digest, Health, Identity, Report, Sync, limits};
 
 use super::{Agent, Effect};
-use crate::diff::Why;
-use crate::local::{text, time};
-use crate::note::{About, Note};
+use crate::ledger::suspension::CLUSTER;
+use crate::object::diff::Why;
 use crate::port::{Failure, Outcome, Reason};
-use crate::suspend::CLUSTER;
+use crate::status::event::{About, Note};
+use crate::status::local::{text, time};
 
 /// Bundle under which the spoke speaks of its cluster.
 const WHOLE: &str = CLUSTER;

@@ -6,7 +6,7 @@ use anyhow::{Result, anyhow};
 use bytes::Bytes;
 use proto_model::object;
 use serde_json::{Value as Json, json};
-use spoke_core::owner::{self, Owner};
+use spoke_core::object::owner::{self, Owner};
 
 /// The one namespace of all objects.
 pub(super) const NAMESPACE: &str = "shop";

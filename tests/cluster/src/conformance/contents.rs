@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use proto_model::Identity;
 use serde_json::{Value as Json, json};
-use spoke_core::contents::Contents;
+use spoke_core::object::contents::Contents;
 use spoke_core::port::{Cluster, Op, Outcome, Reason};
 
 use super::World;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use proto_model::ask::{Answer, BundleDiff};
 use proto_model::assign::{Assignment, Entry, RULES};
 use proto_model::delta::{BodyPart, Delta, ToHub, ToSpoke, VariantPart};
+use proto_model::live_diff::{Answer, BundleDiff};
 use proto_model::{Fence, GroupKind, Object, Permit, Report, Settings, Variables, Variant};
 use serde_json::Value as Json;
 use spoke_core::port::{Cluster, Observation, Op, marked};

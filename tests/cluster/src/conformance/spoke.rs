@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto_model::ask::{Change, FieldDiff};
+use proto_model::live_diff::{Change, FieldDiff};
 use proto_model::variant::Drift;
 use proto_model::{HealthCheck, Identity, Settings, Sync, limits};
 use serde_json::{Value as Json, json};

@@ -1,8 +1,8 @@
 //! Charts that nobody should have to trust.
 
 use anyhow::{Result, ensure};
-use hub_core::catalog::spec::Lookup;
-use hub_render::program::Limits;
+use hub_core::source::catalog::spec::Lookup;
+use hub_render::exec::Limits;
 
 use crate::case::{Case, manifests, programs, within, words};
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use hub_core::release::Patch;
-use hub_render::program::Limits;
+use hub_core::desired::Patch;
+use hub_render::exec::Limits;
 
 use crate::case::{Case, programs, within};
 

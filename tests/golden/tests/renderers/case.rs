@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
-use hub_core::catalog::Defect;
-use hub_core::release::{Chart, Helm, How, InputFile, RenderInput};
-use hub_render::program::Limits;
+use hub_core::desired::{Chart, Helm, How, InputFile, RenderInput};
+use hub_core::source::catalog::Defect;
+use hub_render::exec::Limits;
 use hub_render::{Options, Programs, Rendered, Unrendered};
 use serde_json::Value as Json;
 use tests_tools::{Program, tools};

@@ -6,10 +6,10 @@ use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use hub_core::release::lock::Origin;
-use hub_core::release::{Chart, How, Patch};
+use hub_core::desired::lock::Origin;
+use hub_core::desired::{Chart, How, Patch};
 use hub_render::Renderer;
-use hub_render::offline::{Offline, Role};
+use hub_render::worktree::{Offline, Role};
 use proto_model::{Digest, Value, Variables};
 use serde_json::{Deserializer, Value as Json, json};
 use tests_tools::fleet::run;

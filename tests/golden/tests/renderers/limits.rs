@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Result, bail, ensure};
-use hub_render::program::Limits;
+use hub_render::exec::Limits;
 
 use crate::bad_kustomizations::bomb;
 use crate::case::{Case, programs, within};

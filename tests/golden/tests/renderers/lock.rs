@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Error, Result, ensure};
-use hub_core::catalog::{Cache, parse};
-use hub_core::release::remote::RemoteBase;
-use hub_core::release::wanted;
-use hub_core::snapshot::{File, Mode, Snapshot};
+use hub_core::desired::remote::RemoteBase;
+use hub_core::desired::wanted;
+use hub_core::source::catalog::{Cache, parse};
+use hub_core::source::tree::{File, Mode, Snapshot};
 use tempfile::TempDir;
 
 use crate::charts::{helm, serve};
@@ -59,7 +59,7 @@ impl Fixture {
     }
 
     fn lock(&self, update: bool) -> Result<Vec<String>> {
-        Ok(hub_render::offline::lock::lock(&self.source, update, &renderer()?).map_err(Error::msg)?.changes)
+        Ok(hub_render::worktree::lock::lock(&self.source, update, &renderer()?).map_err(Error::msg)?.changes)
     }
 
     fn has(&self, name: &str, value: &str) -> Result<()> {

@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use hub_core::catalog::Defect;
+use hub_core::source::catalog::Defect;
 use hub_render::Renderer;
-use hub_render::offline::{Offline, Role};
+use hub_render::worktree::{Offline, Role};
 use libtest_mimic::Trial;
 use proto_model::limits;
 use serde_json::Value as Json;
@@ -126,7 +126,8 @@ pub(crate) fn helm_charts_equal_kustomize() -> Result<()> {
     let mut kustomize = Command::new(tools::program(Program::Kustomize)?);
     kustomize.args(["build", "--enable-helm", "--helm-command"]).arg(tools::program(Program::Helm)?);
     let output = kustomize.arg(source.join("app")).output()?;
-    let expected: Vec<Json> = hub_core::yaml::read(&output.stdout)?.iter().map(|one| one.root.to_json()).collect();
+    let expected: Vec<Json> =
+        hub_core::source::yaml::read(&output.stdout)?.iter().map(|one| one.root.to_json()).collect();
     let found = Offline::load(&source, &Role::default(), &renderer()?)?.render("app", "one")?;
     ensure!(found == expected, "{found:?}\n{output:?}");
     Ok(())

@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use hub_render::program::Limits;
+use hub_render::exec::Limits;
 use hub_render::{Options, Programs, Tool};
 use tests_tools::process::Process;
 use tests_tools::sys;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use proto_model::{Identity, object, wishes};
+use proto_model::{Identity, annotations, object};
 use serde_json::Value as Json;
 use spoke_core::port::{Op, Outcome};
 
@@ -38,15 +38,15 @@ impl Asked {
         let Some(identity) = written(op) else { return Ok(()) };
         let is_race = foreign_since.is_some_and(|at| context.now_millis < at + RACE_MILLIS);
         let is_unseen = self.looked.may_be_unknown(cluster, &identity, foreign_since, context);
-        if is_race || is_unseen && object::annotation(live, wishes::RECONCILE).is_none() {
+        if is_race || is_unseen && object::annotation(live, annotations::RECONCILE).is_none() {
             return Ok(());
         }
-        if object::annotation(live, wishes::RECONCILE) == Some("disabled") {
+        if object::annotation(live, annotations::RECONCILE) == Some("disabled") {
             return Err(format!("{cluster} asks for {op:?}, though hands are to be kept off {identity}"));
         }
         let Op::Apply { manifest, manager, dry_run: false } = op else { return Ok(()) };
         let is_going = live.pointer("/metadata/deletionTimestamp").is_some();
-        if object::annotation(manifest, wishes::APPLY) == Some("createOnly") && !is_going {
+        if object::annotation(manifest, annotations::APPLY) == Some("createOnly") && !is_going {
             return Err(format!("{cluster} applies over {identity}, which is made once"));
         }
         // Whatever it acts on, the bundle leaves its text alone.

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::command::{Command, Deed, Entry, Order, Pair};
-use hub_core::fleet::{Bundle, Fleet};
-use hub_core::rollout::{Rollout, State};
+use hub_core::state::command::{Command, Deed, Entry, Order, Pair};
+use hub_core::state::rollout::{Rollout, State};
+use hub_core::state::{Bundle, Fleet};
 use proto_model::Digest;
 
 use super::{Context, Invariant, Seen, pace};

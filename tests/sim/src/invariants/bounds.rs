@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::command::Command;
+use hub_core::state::command::Command;
 use proto_model::delta::{ToHub, ToSpoke};
 use proto_model::{Identity, limits};
 use spoke_core::port::Op;

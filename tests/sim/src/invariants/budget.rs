@@ -1,10 +1,10 @@
 //! Once more clusters of a wave failed than its budget allows, nobody else is given what they failed on.
 
-use hub_core::catalog::spec::OnFailure;
-use hub_core::command::{BundleMoves, Command};
-use hub_core::fleet::Fleet;
-use hub_core::plan::places;
-use hub_core::rollout::State;
+use hub_core::planner::places;
+use hub_core::source::catalog::spec::OnFailure;
+use hub_core::state::Fleet;
+use hub_core::state::command::{BundleMoves, Command};
+use hub_core::state::rollout::State;
 
 use super::{Context, Invariant, Seen, pace};
 

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::assign::{Entry, is_protected};
-use proto_model::{Identity, Permit, object, wishes};
+use proto_model::{Identity, Permit, annotations, object};
 use serde_json::Value as Json;
 use spoke_core::port::Op;
 
@@ -46,7 +46,7 @@ impl Deletes {
             return Err(format!("no inventory of its owners {marked:?} has it with uid {uid}"));
         }
         let asks = |name: &str, word: &str| object::annotation(live, name) == Some(word);
-        if asks(wishes::PRUNE, "keep") || asks(wishes::RECONCILE, "disabled") {
+        if asks(annotations::PRUNE, "keep") || asks(annotations::RECONCILE, "disabled") {
             return Err("it asks to be left".into());
         }
         let is_taken_over = |bundle: &&String| {
@@ -96,7 +96,7 @@ impl Deletes {
             Entry::Remove(permit) if permit.orphan => return Err(format!("what {bundle} has is to stay")),
             Entry::Remove(permit) => permit,
         };
-        if object::annotation(live, wishes::PRUNE) == Some("confirm") && !permit.confirmed {
+        if object::annotation(live, annotations::PRUNE) == Some("confirm") && !permit.confirmed {
             return Err(format!("it asks for somebody's word, and the permit of {bundle} has none"));
         }
         if is_protected(&identity.kind) && !permit.protected.contains(&identity.kind) {

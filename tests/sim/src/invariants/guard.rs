@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::catalog::Guard;
-use hub_core::command::{Act, Command, Deed, Entry, Pair};
-use hub_core::fleet::{Cluster, Fleet};
-use hub_core::publish;
+use hub_core::desired::publish;
+use hub_core::source::catalog::Guard;
+use hub_core::state::command::{Act, Command, Deed, Entry, Pair};
+use hub_core::state::{Cluster, Fleet};
 use proto_model::variant::OnRemoval;
 use proto_model::{Identity, limits};
 

@@ -56,15 +56,15 @@ pub mod windows;
 
 use std::collections::BTreeMap;
 
-use hub_core::catalog::Guard;
-use hub_core::command::{Entry, Pair};
-use hub_core::fleet::Fleet;
-use hub_core::plan::Moves;
+use hub_core::planner::Moves;
+use hub_core::source::catalog::Guard;
+use hub_core::state::Fleet;
+use hub_core::state::command::{Entry, Pair};
 use proto_model::Identity;
 use proto_model::delta::{ToHub, ToSpoke};
 use serde_json::Value as Json;
-use spoke_core::local::Suspended;
 use spoke_core::port::{Op, Outcome};
+use spoke_core::status::local::Suspended;
 
 use crate::bodies::Bodies;
 use crate::history::History;
@@ -106,7 +106,7 @@ pub enum Seen<'a> {
         /// By full name of the bundle.
         guards: &'a BTreeMap<String, Guard>,
         /// A bundle that can't be rendered, and what the hub would have learned of it.
-        unrendered: Option<&'a (String, hub_core::publish::Wanted)>,
+        unrendered: Option<&'a (String, hub_core::desired::publish::Wanted)>,
     },
     /// An operator let a deletion go.
     Approved {

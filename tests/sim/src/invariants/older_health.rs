@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::command::{Command, Entry, Pair};
-use hub_core::fleet::Fleet;
+use hub_core::state::Fleet;
+use hub_core::state::command::{Command, Entry, Pair};
 use proto_model::delta::ToHub;
 use proto_model::{Health, Sync};
 

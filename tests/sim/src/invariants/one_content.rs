@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::command::Pair;
-use hub_core::fleet::Fleet;
+use hub_core::state::Fleet;
+use hub_core::state::command::Pair;
 use proto_model::delta::ToSpoke;
 use proto_model::{Digest, Fence, Permit};
 

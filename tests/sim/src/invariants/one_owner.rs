@@ -9,7 +9,7 @@ use proto_model::Identity;
 use proto_model::assign::Entry;
 use proto_model::variant::Adopt;
 use serde_json::Value as Json;
-use spoke_core::inventory::{Former, Inventory};
+use spoke_core::ledger::inventory::{Former, Inventory};
 use spoke_core::port::{Op, Outcome};
 
 use crate::history::{self, History};

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::catalog::Amount;
-use hub_core::command::{BundleMoves, Command, Entry};
-use hub_core::fleet::{Bundle, Fleet};
-use hub_core::plan::places;
-use hub_core::rollout::{Rollout, State, Step, at_least_one};
+use hub_core::planner::places;
+use hub_core::source::catalog::Amount;
+use hub_core::state::command::{BundleMoves, Command, Entry};
+use hub_core::state::rollout::{Rollout, State, Step, at_least_one};
+use hub_core::state::{Bundle, Fleet};
 use roaring::RoaringBitmap;
 
 use super::{Context, Invariant, Seen};

@@ -1,7 +1,7 @@
 //! The planner takes what is dirty, not the whole fleet. When it has nothing to propose, planning
 //! every bundle anew proposes nothing either. What it plans for are clusters that there are.
 
-use hub_core::fleet::Fleet;
+use hub_core::state::Fleet;
 
 use super::{Context, Invariant, Seen};
 

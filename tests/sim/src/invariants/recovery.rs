@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use hub_core::fleet::Fleet;
+use hub_core::state::Fleet;
 use proto_model::assign::Entry;
 use proto_model::delta::ToSpoke;
 

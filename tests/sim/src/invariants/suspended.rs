@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::command::Command;
+use hub_core::state::command::Command;
 use proto_model::Identity;
 use proto_model::delta::ToSpoke;
 use proto_model::suspend::CLUSTER;
 use spoke_core::ledger::ROOT_KEY;
-use spoke_core::local::Suspended as AtCluster;
+use spoke_core::ledger::suspension::{Suspension, Suspensions};
 use spoke_core::port::Op;
-use spoke_core::suspend::{Suspension, Suspensions};
+use spoke_core::status::local::Suspended as AtCluster;
 
 use super::{Context, Invariant, Seen, bundle_of};
 use crate::history::Root;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::command::{BundleMoves, Command, Pair};
-use hub_core::fleet::{Bundle, Fleet};
-use hub_core::rollout::{Rollout, State, Step};
+use hub_core::state::command::{BundleMoves, Command, Pair};
+use hub_core::state::rollout::{Rollout, State, Step};
+use hub_core::state::{Bundle, Fleet};
 
 use super::{Context, Invariant, Seen, pace};
 

@@ -1,9 +1,9 @@
 //! A cluster is given the goal once its wave has come, and somebody has agreed to it where the wave asks for that.
 
-use hub_core::command::{BundleMoves, Command, Entry};
-use hub_core::fleet::{Bundle, Fleet};
-use hub_core::plan::places;
-use hub_core::rollout::{Rollout, Step};
+use hub_core::planner::places;
+use hub_core::state::command::{BundleMoves, Command, Entry};
+use hub_core::state::rollout::{Rollout, Step};
+use hub_core::state::{Bundle, Fleet};
 
 use super::{Context, Invariant, Seen, pace};
 

@@ -1,10 +1,10 @@
 //! Nothing is given to a cluster while the windows of its wave are closed.
 
-use hub_core::catalog::spec::{Window, Windows};
-use hub_core::command::{BundleMoves, Command, Entry};
-use hub_core::fleet::Fleet;
-use hub_core::plan::places;
-use hub_core::window::{Gate, gate};
+use hub_core::planner::places;
+use hub_core::source::catalog::spec::{Window, Windows};
+use hub_core::source::window::{Gate, gate};
+use hub_core::state::Fleet;
+use hub_core::state::command::{BundleMoves, Command, Entry};
 use roaring::RoaringBitmap;
 
 use super::{Context, Invariant, Seen, pace};

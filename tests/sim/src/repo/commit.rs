@@ -1,9 +1,9 @@
 //! Random commits.
 
-use hub_core::catalog::{Amount, GuardSpec};
+use hub_core::source::catalog::{Amount, GuardSpec};
 use proto_model::Wishes;
+use proto_model::annotations::{Prune, Replace};
 use proto_model::variant::Adopt;
-use proto_model::wishes::{Prune, Replace};
 
 use super::{Bundle, Content, Item, Key, Labels, Repo, Sort, policy};
 use crate::counts::{Counts, Event};

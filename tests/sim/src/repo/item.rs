@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use proto_model::Wishes;
-use proto_model::wishes::{self, Prune, Replace};
+use proto_model::annotations::{self, Prune, Replace};
 use serde_json::{Value as Json, json};
 
 use crate::bodies::{REVISION, SITE};
@@ -112,7 +112,7 @@ impl Item {
             Replace::Orphan => "orphan",
         });
         let apply = self.wishes.create_only.then_some("createOnly");
-        let all = [(wishes::PRUNE, prune), (wishes::REPLACE, replace), (wishes::APPLY, apply)];
+        let all = [(annotations::PRUNE, prune), (annotations::REPLACE, replace), (annotations::APPLY, apply)];
         all.into_iter().filter_map(|(name, value)| Some((name, value?)))
     }
 }

@@ -10,10 +10,10 @@ mod policy;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hub_core::catalog::spec::RolloutPolicySpec;
-use hub_core::catalog::{Guard, GuardSpec};
-use hub_core::command::{Gap, Pair};
-use hub_core::publish;
+use hub_core::desired::publish;
+use hub_core::source::catalog::spec::RolloutPolicySpec;
+use hub_core::source::catalog::{Guard, GuardSpec};
+use hub_core::state::command::{Gap, Pair};
 use proto_model::variant::{Adopt, BASELINE_APPLY_RULES, Binds, Dependency, Drift, Ignore, OnRemoval, Until};
 use proto_model::{Digest, Settings, Value, Variables, Wishes};
 use roaring::RoaringBitmap;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use hub_core::catalog::spec::{Approval, Offline, OnFailure, RolloutPolicySpec, Wave, Window, Windows};
-use hub_core::catalog::{Amount, GuardSpec, Span};
-use hub_core::select::Selector;
+use hub_core::source::catalog::spec::{Approval, Offline, OnFailure, RolloutPolicySpec, Wave, Window, Windows};
+use hub_core::source::catalog::{Amount, GuardSpec, Span};
+use hub_core::source::selector::Selector;
 
 use crate::rng::Rng;
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use hub_core::check::Identities;
-use hub_core::command::Command;
-use hub_core::facts::Shelf;
-use hub_core::fleet::{Cluster, Fleet};
-use hub_core::recount::{Bodies, Spoke, compare};
+use hub_core::planner::facts::Shelf;
+use hub_core::planner::guard::Identities;
+use hub_core::state::command::Command;
+use hub_core::state::{Cluster, Fleet};
+use hub_core::sync::resync::{Bodies, Spoke, compare};
 use proto_model::delta::Recount;
 use proto_model::{Digest, Variables};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto_model::{GroupKind, Identity, object, wishes};
+use proto_model::{GroupKind, Identity, annotations, object};
 use serde_json::{Value as Json, json};
 use spoke_core::ledger::ROOT_KEY;
 use spoke_core::port::{Kind, Op};
@@ -198,7 +198,7 @@ impl World {
     fn take_marks_off(&mut self, cluster: &str) {
         let Some((identity, live)) = self.some_object(cluster) else { return };
         // Nobody tells when hands may be laid on it again, once it is watched no more: only the round of looks does.
-        let is_hands_off = object::annotation(&live, wishes::RECONCILE).is_some();
+        let is_hands_off = object::annotation(&live, annotations::RECONCILE).is_some();
         if identity.kind.is_shared() || is_hands_off || !self.may_edit(cluster, &identity) {
             return;
         }

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::command::Entry;
-use hub_core::fleet::{Answer, Fleet, Refused, SessionId};
+use hub_core::state::command::Entry;
+use hub_core::state::{Answer, Fleet, Refused, SessionId};
 use proto_model::Report;
 
 use super::lead::Lead;

@@ -3,13 +3,13 @@
 
 use std::collections::VecDeque;
 
-use hub_core::catalog::Guard;
-use hub_core::command::{Act, Command, Entry};
-use hub_core::fleet::{Answer, Fleet};
-use hub_core::hearing::Hearing;
-use hub_core::lead::{Waiting, is_news};
-use hub_core::plan;
-use hub_core::publish;
+use hub_core::desired::publish;
+use hub_core::leader::liveness::Hearing;
+use hub_core::leader::proposals::{Waiting, is_news};
+use hub_core::planner;
+use hub_core::source::catalog::Guard;
+use hub_core::state::command::{Act, Command, Entry};
+use hub_core::state::{Answer, Fleet};
 use proto_model::Report;
 
 use super::sabotage::{ask_nobody, forget_takers, forgetful, go_on, move_all, move_suspended, retries, run_ahead};
@@ -155,8 +155,8 @@ impl World {
         let known = forgetful.as_ref().unwrap_or(&node.fleet);
         let Some(mut next) = lead.waiting.next(known, &self.bodies.shelf, &guard, now) else {
             let all = node.fleet.bundles.keys();
-            let everything = plan::plan(
-                &mut plan::Survey::default(),
+            let everything = planner::plan(
+                &mut planner::Survey::default(),
                 &node.fleet,
                 &self.bodies.shelf,
                 &guard,
@@ -423,7 +423,7 @@ fn is_of_publish(command: &Command) -> bool {
 }
 
 fn no_guard() -> Guard {
-    let open = hub_core::catalog::Allowance { percent: Some(100), count: None };
+    let open = hub_core::source::catalog::Allowance { percent: Some(100), count: None };
     Guard { max_deleted_objects: open, max_emptied_clusters: open, protected_kinds: std::collections::BTreeSet::new() }
 }
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hub_core::check::{self, Facts, Identities};
-use hub_core::command::Pair;
-use hub_core::facts::Shelf;
-use hub_core::fleet::Fleet;
-use hub_core::hearing::Contact;
-use hub_core::plan::{Around, Maintenance};
-use hub_core::view::{self, BundleView, Connection, Memory};
+use hub_core::leader::liveness::Contact;
+use hub_core::planner::facts::Shelf;
+use hub_core::planner::guard::{self, Facts, Identities};
+use hub_core::planner::{Around, Maintenance};
+use hub_core::state::Fleet;
+use hub_core::state::command::Pair;
+use hub_core::status::{self, BundleView, Connection, Memory};
 use proto_model::Digest;
 use proto_model::variant::Dependency;
 
@@ -65,7 +65,7 @@ impl World {
     #[must_use]
     pub fn holds(&self, bundle: &str) -> Vec<String> {
         let Some(desk) = self.hub.leader().and_then(|leader| self.desk(leader)) else { return Vec::new() };
-        let clusters = view::clusters(desk.fleet, &desk, &[], &[]);
+        let clusters = status::clusters(desk.fleet, &desk, &[], &[]);
         let off = clusters.iter().flat_map(|cluster| cluster.bundles.iter().map(move |one| (&cluster.cluster, one)));
         let off = off.filter(|(_, one)| one.bundle == bundle && !one.is_at_goal);
         off.map(|(cluster, one)| format!("{cluster}: {:?}", one.hold)).collect()
@@ -89,7 +89,7 @@ impl World {
     /// What follows some words in the hold of a bundle that waits for another one.
     fn advice(&self, words: &str) -> Option<String> {
         let desk = self.hub.leader().and_then(|leader| self.desk(leader))?;
-        let clusters = view::clusters(desk.fleet, &desk, &[], &[]);
+        let clusters = status::clusters(desk.fleet, &desk, &[], &[]);
         let holds = clusters.iter().flat_map(|one| &one.bundles).filter_map(|one| one.hold.as_ref());
         holds.filter(|hold| hold.bundle.is_some()).find_map(|hold| Some(hold.message.split_once(words)?.1.to_owned()))
     }
@@ -98,7 +98,7 @@ impl World {
     pub(super) fn unexplained(&self, replica: usize) -> Vec<String> {
         let Some(desk) = self.desk(replica) else { return Vec::new() };
         let mut found = Vec::new();
-        for cluster in view::clusters(desk.fleet, &desk, &[], &[]) {
+        for cluster in status::clusters(desk.fleet, &desk, &[], &[]) {
             // What is on its way out is where it should be, as far as the hub can bring it.
             let is_going = |one: &&BundleView| one.variant.is_none() && one.goal_variant.is_none();
             let off = cluster.bundles.iter().filter(|one| !one.is_at_goal && !is_going(one));
@@ -108,7 +108,7 @@ impl World {
                 let rollout = known.and_then(|one| one.rollout.as_ref());
                 let rollout = rollout.map(|one| (&one.state, &one.at, &one.late, &one.aside));
                 let number = desk.fleet.clusters.get(&cluster.cluster).map_or(0, |one| one.number);
-                let loss = known.and_then(|one| check::loss(desk.fleet, (&bundle.bundle, one), number, &desk));
+                let loss = known.and_then(|one| guard::loss(desk.fleet, (&bundle.bundle, one), number, &desk));
                 format!("{} in {}, whose rollout is {rollout:?}, with {loss:?}", bundle.bundle, cluster.cluster)
             }));
         }

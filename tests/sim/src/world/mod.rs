@@ -22,8 +22,8 @@ mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::command::Command;
-use hub_core::fleet::{Fleet, SessionId};
+use hub_core::state::command::Command;
+use hub_core::state::{Fleet, SessionId};
 use proto_model::delta::{ToHub, ToSpoke};
 use proto_model::{Digest, Identity, Report, limits};
 use spoke_core::port::{Kind, Op, Outcome, Write};

@@ -1,8 +1,8 @@
 //! Orders that people give to a spoke itself: they suspend a bundle or the whole cluster for a while, or end that.
 
 use spoke_core::Event;
-use spoke_core::local::Suspended;
-use spoke_core::suspend::{CLUSTER, Order};
+use spoke_core::ledger::suspension::{CLUSTER, Order};
+use spoke_core::status::local::Suspended;
 
 use super::World;
 use crate::counts::Event as Counted;

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hub_core::check;
-use hub_core::command::{Act, Command, Deed, Entry, Token};
-use hub_core::fleet::Fleet;
+use hub_core::planner::guard;
+use hub_core::state::Fleet;
+use hub_core::state::command::{Act, Command, Deed, Entry, Token};
 use proto_model::suspend::CLUSTER;
 use proto_model::{Digest, Identity, Sync};
 
@@ -226,7 +226,7 @@ impl World {
             }
             self.act(
                 Event::Approved,
-                Deed::ApproveDeletions { bundle: name.clone(), shown: check::held_digest(&moves) },
+                Deed::ApproveDeletions { bundle: name.clone(), shown: guard::held_digest(&moves) },
             );
         }
     }

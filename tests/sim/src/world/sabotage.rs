@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hub_core::command::{Act, Command, Deed, Entry, Order};
-use hub_core::fleet::{Bundle, Fleet};
-use hub_core::plan;
-use hub_core::rollout::{Place, State, Step};
+use hub_core::planner;
+use hub_core::state::command::{Act, Command, Deed, Entry, Order};
+use hub_core::state::rollout::{Place, State, Step};
+use hub_core::state::{Bundle, Fleet};
 use proto_model::delta::{ToHub, ToSpoke};
 use proto_model::name::field_manager;
 use proto_model::suspend::CLUSTER;
@@ -59,7 +59,7 @@ pub(super) fn run_ahead(fleet: &Fleet, entry: &mut Entry) {
         let Some(bundle) = fleet.bundles.get(&moves.bundle).filter(|_| !moves.clusters.0.is_empty()) else { continue };
         let Some(mut rollout) = bundle.rollout.as_deref().cloned() else { continue };
         moves.steps.iter().for_each(|step| rollout.take(step, 0));
-        let places = plan::places(fleet, bundle, &rollout.policy);
+        let places = planner::places(fleet, bundle, &rollout.policy);
         let is_later = |place: &Place| !rollout.has_passed(place) && rollout.at.as_ref() != Some(place);
         let later = places.iter().filter(|(place, _)| is_later(place)).flat_map(|(_, members)| members);
         moves.clusters.0.extend(later.filter(|cluster| !bundle.has_goal(*cluster)).take(1));

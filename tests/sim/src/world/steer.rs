@@ -1,9 +1,9 @@
 //! What people do to rollouts.
 
-use hub_core::command::{Command, Deed, Order};
-use hub_core::fleet::{Bundle, Fleet};
-use hub_core::plan;
-use hub_core::rollout::{Rollout, State, Step};
+use hub_core::planner;
+use hub_core::state::command::{Command, Deed, Order};
+use hub_core::state::rollout::{Rollout, State, Step};
+use hub_core::state::{Bundle, Fleet};
 
 use super::World;
 use crate::counts::Event;
@@ -85,7 +85,7 @@ impl World {
             (_, 95..=97) => {
                 let kept: Vec<_> = bundle.releases.iter().filter(|one| !one.variants.is_empty()).collect();
                 let to = self.rng.pick(&kept)?.release;
-                let fits = plan::can_go_back(fleet, &self.bodies.shelf, bundle, &to);
+                let fits = planner::can_go_back(fleet, &self.bodies.shelf, bundle, &to);
                 fits.is_ok().then_some(Order::RollBack { to })
             }
             _ => None,

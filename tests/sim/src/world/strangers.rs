@@ -1,7 +1,7 @@
 //! Other people at the clusters: they make by hand what a bundle is about to bring, change what it leaves alone, and ask
 //! on an object that hands are kept off it.
 
-use proto_model::{Identity, object, wishes};
+use proto_model::{Identity, annotations, object};
 use serde_json::{Value as Json, json};
 
 use super::{Happening, World};
@@ -71,14 +71,14 @@ impl World {
         let (now, at) = (self.unix_millis(), self.now);
         let Some(site) = self.sites.get_mut(cluster) else { return };
         let live = site.state.object(identity);
-        let is_there = live.is_some_and(|live| object::annotation(&live, wishes::RECONCILE) == value);
+        let is_there = live.is_some_and(|live| object::annotation(&live, annotations::RECONCILE) == value);
         if is_there {
             return;
         }
         let change = |object: &mut Json| match (value, object["metadata"]["annotations"].as_object_mut()) {
-            (Some(value), _) => object["metadata"]["annotations"][wishes::RECONCILE] = value.into(),
+            (Some(value), _) => object["metadata"]["annotations"][annotations::RECONCILE] = value.into(),
             (None, Some(all)) => {
-                all.remove(wishes::RECONCILE);
+                all.remove(annotations::RECONCILE);
             }
             (None, None) => {}
         };

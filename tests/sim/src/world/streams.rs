@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use hub_core::admit::{self, Denied, Vouch};
-use hub_core::command::Command;
-use hub_core::fleet::SessionId;
-use hub_core::session::{Item, News, Session, Target, told};
+use hub_core::state::SessionId;
+use hub_core::state::command::Command;
+use hub_core::sync::admission::{self, Denied, Vouch};
+use hub_core::sync::session::{Item, News, Session, Target, told};
 use proto_model::delta::{Hello, Recount, Refusal, ToHub, ToSpoke, level};
 use proto_model::{Digest, Fence, Report};
 
@@ -122,7 +122,7 @@ impl World {
         let replica = self.replica_of(stream);
         let leads = self.hub.leader() == Some(replica);
         let Some(node) = self.hub.node(replica) else { return };
-        let known = match admit::standing(&node.fleet, cluster, key) {
+        let known = match admission::standing(&node.fleet, cluster, key) {
             Ok(known) => known,
             // Who joined a moment ago may not be known here yet.
             Err(_) if !leads => return self.send_away(stream, cluster),
@@ -130,7 +130,7 @@ impl World {
         };
         let last = node.confirmed.get(cluster).filter(|last| last.incarnation == known.incarnation);
         let confirmed = last.map_or(0, |last| last.number);
-        let admitted = match admit::admit(&node.fleet, known, cluster, &hello, &Macs, confirmed) {
+        let admitted = match admission::admit(&node.fleet, known, cluster, &hello, &Macs, confirmed) {
             Ok(admitted) => admitted,
             Err(Denied::Refused(refusal)) => return self.refuse(stream, cluster, refusal),
             Err(Denied::Ahead) if !leads => return self.send_away(stream, cluster),
@@ -139,7 +139,7 @@ impl World {
                 return self.broken("one_content", what);
             }
             Err(Denied::Quarantined(reason)) => {
-                let command = admit::quarantine(&node.fleet, known, cluster, reason);
+                let command = admission::quarantine(&node.fleet, known, cluster, reason);
                 self.tell(|| format!("hub {replica}: would quarantine {cluster}: {reason:?}"));
                 self.ask(stream, command, false);
                 return self.refuse(stream, cluster, Refusal::Retry);
@@ -213,7 +213,7 @@ impl World {
         let Some(node) = self.hub.node_mut(self.replica_of(stream)) else { return };
         let Some(served) = node.streams.get_mut(&stream) else { return };
         let cluster = served.cluster.clone();
-        let known = match admit::standing(&node.fleet, &cluster, key) {
+        let known = match admission::standing(&node.fleet, &cluster, key) {
             Ok(known) if known.session_id() == served.session => known,
             Ok(_) => return self.refuse(stream, &cluster, Refusal::Displaced),
             Err(refusal) => return self.refuse(stream, &cluster, refusal),
@@ -280,7 +280,7 @@ impl World {
         let Some(served) = node.streams.get_mut(&stream) else { return };
         let Stage::Open(session) = &mut served.state else { return };
         let cluster = served.cluster.clone();
-        let known = match admit::standing(&node.fleet, &cluster, key) {
+        let known = match admission::standing(&node.fleet, &cluster, key) {
             Ok(known) if known.incarnation == served.session.incarnation => known,
             Ok(_) => return self.refuse(stream, &cluster, Refusal::Revoked),
             Err(refusal) => return self.refuse(stream, &cluster, refusal),

@@ -1,6 +1,6 @@
 //! What requests were about, for the counters.
 
-use proto_model::{object, wishes};
+use proto_model::{annotations, object};
 use serde_json::Value as Json;
 use spoke_core::port::{Failure, OWNER_LABEL, Op, Outcome, Reason};
 
@@ -19,7 +19,7 @@ impl World {
             Op::Delete { identity, orphan, .. } => {
                 let is_named = self.names(cluster, identity);
                 self.counts.event(if is_named { Event::Recreated } else { Event::Pruned });
-                match object::annotation(live, wishes::PRUNE) {
+                match object::annotation(live, annotations::PRUNE) {
                     Some("confirm") if !is_named => self.counts.event(Event::Confirmed),
                     Some("first") if !is_named => self.counts.event(Event::WentFirst),
                     _ => {}
@@ -30,7 +30,7 @@ impl World {
             }
             Op::Patch { patch, .. } => {
                 let marks = patch.pointer("/metadata/labels").and_then(|labels| labels.get(OWNER_LABEL));
-                let is_kept = object::annotation(live, wishes::PRUNE) == Some("keep");
+                let is_kept = object::annotation(live, annotations::PRUNE) == Some("keep");
                 self.counts.event(match marks {
                     Some(Json::Null) if is_kept => Event::Kept,
                     Some(Json::Null) => Event::LeftBehind,

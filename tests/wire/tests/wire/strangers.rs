@@ -5,8 +5,8 @@ use std::process::Command;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, ensure};
-use hub_core::command::{Command as Change, Entry};
-use hub_core::fleet::LEVEL;
+use hub_core::state::LEVEL;
+use hub_core::state::command::{Command as Change, Entry};
 use hub_server::identity::{Authority, Name};
 use proto_wire::peer::peer_client::PeerClient;
 use proto_wire::peer::{CommandRequest, IndexRequest};

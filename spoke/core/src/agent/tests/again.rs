@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::fake::{World, config, failure, manifest, permit};
 use crate::agent::{Effect, Event};
-use crate::inventory::Inventory;
+use crate::ledger::inventory::Inventory;
 use crate::port::{Observation, Outcome, Reason};
 
 fn leaves_values() -> Settings {

@@ -1,7 +1,7 @@
 //! Asks: what is live against what is bound, within the spoke's policy.
 
-use proto_model::ask::{Answer, BundleDiff, Change, FieldDiff};
 use proto_model::delta::{ToHub, ToSpoke};
+use proto_model::live_diff::{Answer, BundleDiff, Change, FieldDiff};
 use proto_model::{Settings, limits};
 
 use super::fake::{World, config, failure, permit};

@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use super::fake::{Thing, World, failure};
 use super::log::say;
 use crate::agent::{Effect, Event};
-use crate::contents::{Contents, Member, Survey};
+use crate::object::contents::{Contents, Member, Survey};
 use crate::port::{Failure, Kind, Live, Marked, OWNER_ANNOTATION, Observation, Op, Outcome, OwnerMark, Reason, Write};
 
 impl World {
@@ -254,14 +254,14 @@ pub(super) fn live(identity: &Identity, thing: &Thing) -> Live {
         finalizers: thing.finalizers.clone(),
         owners,
         managed: thing.managed.clone(),
-        hands_off: proto_model::wishes::is_hands_off(&thing.manifest["metadata"]),
+        hands_off: proto_model::annotations::is_hands_off(&thing.manifest["metadata"]),
         prune: proto_model::Wishes::read_live(&thing.manifest).prune,
         scaled: false,
         owns_replicas: false,
         manual_fields: Vec::new(),
         hook_run: object::annotation(&thing.manifest, proto_model::hook::RUN).map(str::to_owned),
-        joint: crate::managed::are_joint(&thing.manifest["metadata"]),
-        changed_by: crate::rival::last_writer(&thing.manifest["metadata"]),
+        joint: crate::object::managed_fields::are_joint(&thing.manifest["metadata"]),
+        changed_by: crate::object::competing_manager::last_writer(&thing.manifest["metadata"]),
         has_status: identity.kind.kind == "Gadget",
         object: Some(Arc::new(thing.manifest.clone())),
     }

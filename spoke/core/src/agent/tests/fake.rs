@@ -13,7 +13,7 @@ use super::log::say;
 use crate::agent::{Agent, Effect, Event, Now};
 use crate::ledger;
 use crate::port::{Depth, Failure, Kind, Live, Note, Observation, Reason};
-use crate::unpack::tests::pack;
+use crate::session::unpack::tests::pack;
 
 #[derive(Clone, Debug)]
 pub(super) struct Thing {

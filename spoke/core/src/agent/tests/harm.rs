@@ -7,8 +7,8 @@ use serde_json::{Value as Json, json};
 
 use super::fake::{World, config, failure, manifest, permit};
 use crate::agent::Event;
+use crate::ledger::suspension::Order;
 use crate::port::Reason;
-use crate::suspend::Order;
 
 const HOUR: u64 = 3_600_000;
 

@@ -7,8 +7,8 @@ use serde_json::json;
 use super::fake::{World, config, failure, manifest};
 use crate::agent::slot::Slot;
 use crate::agent::{Agent, Event, Outside};
-use crate::local::{Object, State};
 use crate::port::Reason;
+use crate::status::local::{Object, State};
 
 fn world() -> World {
     let mut world = World::new();

@@ -7,7 +7,7 @@ use proto_model::{Permit, limits};
 
 use super::fake::{World, config, failure, manifest, permit};
 use crate::agent::{Effect, Event};
-use crate::health;
+use crate::object::health;
 use crate::port::{OWNER_ANNOTATION, OWNER_LABEL, Observation, Outcome, Reason};
 
 fn in_shop() -> Settings {

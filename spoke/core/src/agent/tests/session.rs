@@ -1,14 +1,14 @@
 //! The conversation with the hub.
 
+use proto_model::annotations::{self, Prune};
 use proto_model::delta::{Recount, Refusal, ToHub, ToSpoke, VariantPart};
 use proto_model::limits;
 use proto_model::variant::{OnRemoval, Settings};
-use proto_model::wishes::{self, Prune};
 use serde_json::json;
 
 use super::fake::{World, body_part, config, parts, permit, run, variant_part};
 use crate::agent::Event;
-use crate::unpack::tests::pack;
+use crate::session::unpack::tests::pack;
 
 #[test]
 fn a_spoke_that_is_current_says_hello_and_nothing_else() {
@@ -80,7 +80,7 @@ fn a_token_that_is_not_durable_yet_is_shown_to_nobody() {
 fn all_that_is_held_is_told_to_a_hub_that_lost_it() {
     let mut world = World::new();
     let mut kept = config("b", "1");
-    kept["metadata"]["annotations"] = json!({wishes::PRUNE: "keep"});
+    kept["metadata"]["annotations"] = json!({annotations::PRUNE: "keep"});
     world.assign("main/web", Settings::default(), &[config("a", "1"), kept]);
     world.assign("main/db", Settings { on_removal: OnRemoval::Orphan, ..Settings::default() }, &[config("c", "1")]);
     world.step(Event::Disconnected);

@@ -9,9 +9,9 @@ use serde_json::json;
 use super::fake::{World, config, failure, manifest, permit};
 use super::seeds::{BUNDLES, Dice, content, disturb, everything, heal};
 use crate::agent::Event;
+use crate::ledger::suspension::{CLUSTER, Order};
 use crate::ledger::{Ledger, ROOT_KEY};
 use crate::port::Reason;
-use crate::suspend::{CLUSTER, Order};
 
 const HOUR: u64 = 3_600_000;
 

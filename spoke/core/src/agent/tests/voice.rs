@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::fake::{World, config, failure, manifest, permit};
 use crate::agent::Event;
+use crate::ledger::suspension::Order;
 use crate::port::{About, Failure, Reason};
-use crate::suspend::Order;
 
 fn web() -> World {
     let mut world = World::new();

@@ -1,0 +1,112 @@
+//! Translates a kustomization's `helmCharts` into Helm runs, so that Kustomize never starts a program.
+
+use proto_model::limits;
+use serde_json::{Map, Value as Json};
+
+use super::{Place, Walk};
+use crate::desired::chart::{self, scalar};
+use crate::desired::early;
+use crate::desired::input::{Chart, Helm, Inflation};
+use crate::desired::lock::Origin;
+use crate::desired::paths::{Found, join};
+use crate::source::yaml::{Data, Node, unknown};
+
+const FIELDS: [&str; 15] = [
+    "name",
+    "version",
+    "repo",
+    "releaseName",
+    "namespace",
+    "valuesFile",
+    "valuesInline",
+    "valuesMerge",
+    "additionalValuesFiles",
+    "includeCRDs",
+    "skipHooks",
+    "skipTests",
+    "apiVersions",
+    "kubeVersion",
+    "debug",
+];
+
+impl Walk<'_> {
+    pub(super) fn helm_charts(&mut self, place: Place<'_>, root: &Node) {
+        if let Some(node) = root.get("helmChartInflationGenerator") {
+            self.reader.defect(place.file, node.line, "helmChartInflationGenerator is not supported; use helmCharts");
+        }
+        let home = root.at(["helmGlobals", "chartHome"]).and_then(Node::text).unwrap_or("charts");
+        for entry in root.list("helmCharts") {
+            match self.inflation(place, home, entry) {
+                Ok(inflation) => self.reader.additions.inflations.push(inflation),
+                Err(message) => self.reader.defect(place.file, entry.line, &format!("helmCharts: {message}")),
+            }
+        }
+    }
+
+    fn inflation(&mut self, place: Place<'_>, home: &str, entry: &Node) -> Result<Inflation, String> {
+        if self.reader.additions.inflations.len() >= limits::KUSTOMIZE_CHARTS_MAX {
+            return Err(format!("more than {} charts; split the bundle", limits::KUSTOMIZE_CHARTS_MAX));
+        }
+        if let Data::Map(fields) = &entry.data
+            && let Some((key, _)) = fields.iter().find(|(key, _)| !FIELDS.contains(&&*key.text))
+        {
+            return Err(unknown("field", &key.text, &FIELDS));
+        }
+        let text = |field| Some(scalar(entry, field)).filter(|text| !text.is_empty()).map(str::to_owned);
+        let is_set = |field| entry.get(field).is_some_and(|node| matches!(node.data, Data::Bool(true, _)));
+        let helm = Helm {
+            // First, so that `drover lock` stores the values files of a remote base whose chart is not pinned yet.
+            values: self.chart_values(place.folder, entry)?,
+            chart: self.chart(place.folder, home, entry)?,
+            release: text("releaseName").unwrap_or_else(|| "release-name".into()),
+            kube_version: text("kubeVersion").unwrap_or_default(),
+            api_versions: entry.list("apiVersions").iter().filter_map(Node::text).map(str::to_owned).collect(),
+            skip_crds: !is_set("includeCRDs"),
+            skip_hooks: is_set("skipHooks"),
+            ..Helm::default()
+        };
+        for values in &helm.values {
+            self.needs.extend(early::needs(&Json::Object(values.clone()), self.listed)?);
+        }
+        let namespace = text("namespace").or_else(|| self.inherit_namespace());
+        Ok(Inflation { kustomization: place.file.to_owned(), namespace, helm })
+    }
+
+    fn chart(&mut self, folder: &str, home: &str, entry: &Node) -> Result<Chart, String> {
+        let (name, version, url) = (scalar(entry, "name"), scalar(entry, "version"), scalar(entry, "repo"));
+        let is_versioned = !version.is_empty() && !url.is_empty();
+        let path = if is_versioned { format!("{home}/{name}-{version}/{name}") } else { format!("{home}/{name}") };
+        if let Some(local) = join(folder, &path).filter(|local| self.reader.found(local) == Found::Folder) {
+            chart::take(&local, &mut self.reader);
+            return Ok(Chart::Folder(local));
+        }
+        if url.is_empty() {
+            return Err(format!("{path} is not in the source; add the chart there, or set repo and version"));
+        }
+        let origin = Origin::in_repository(url, name, version)?;
+        let unpinned =
+            || format!("{} is not pinned in drover.lock; run `drover lock` and commit the file", origin.words());
+        self.reader.pinned_chart(&origin).ok_or_else(unpinned)
+    }
+
+    /// The layers of values, lowest first.
+    fn chart_values(&mut self, folder: &str, entry: &Node) -> Result<Vec<Map<String, Json>>, String> {
+        let mut read = |path: &str| {
+            self.reader.values(folder, path).ok_or("a values file is not in the source; commit it, or correct its path")
+        };
+        let file = entry.get("valuesFile").and_then(Node::text);
+        let mut layers = file.map(&mut read).transpose()?.unwrap_or_default();
+        if let Some(Json::Object(inline)) = entry.get("valuesInline").map(Node::to_json) {
+            match scalar(entry, "valuesMerge") {
+                "" | "override" => layers.push(inline),
+                "replace" => layers = vec![inline],
+                "merge" if file.is_some() => layers.insert(0, inline),
+                _ => return Err("set valuesMerge to override, to replace, or to merge with a valuesFile".into()),
+            }
+        }
+        for path in entry.list("additionalValuesFiles").iter().filter_map(Node::text) {
+            layers.extend(read(path)?);
+        }
+        Ok(layers)
+    }
+}

@@ -1,0 +1,76 @@
+//! Links a chart to the bundles in its `dependsOn`, whose CRDs it sees in `.Capabilities`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use proto_model::limits;
+
+use super::combine::{Clusters, Combination, Tools};
+use super::input::{How, Provider};
+use super::recipe::Recipe;
+use super::variables::Common;
+use crate::source::catalog::spec::BundleSpec;
+use crate::source::catalog::{Catalog, Declared, full_name};
+
+/// A bundle that a chart's bundle depends on.
+#[derive(Debug, PartialEq)]
+pub(super) struct ProviderRecipe {
+    bundle: String,
+    /// `None` while it has a defect.
+    valid: Option<(Declared<BundleSpec>, Recipe)>,
+}
+
+/// Gives each recipe with a chart its direct and indirect dependencies in the same source.
+pub(super) fn link(catalog: &Catalog, recipes: &mut BTreeMap<String, Recipe>) {
+    let (mut shared, mut links) = (BTreeMap::new(), BTreeMap::new());
+    for (name, _) in recipes.iter().filter(|(_, recipe)| has_chart(recipe)) {
+        let mut order = Vec::new();
+        visit(catalog, name, &mut BTreeSet::from([name.clone()]), &mut order);
+        let providers = order.into_iter().map(|bundle| {
+            Arc::clone(shared.entry(bundle.clone()).or_insert_with(|| {
+                let valid = catalog.bundles.get(&bundle).cloned().zip(recipes.get(&bundle).cloned());
+                Arc::new(ProviderRecipe { bundle, valid })
+            }))
+        });
+        links.insert(name.clone(), providers.collect::<Vec<_>>());
+    }
+    for (name, recipe) in recipes {
+        recipe.providers = links.remove(name).unwrap_or_default();
+    }
+}
+
+fn has_chart(recipe: &Recipe) -> bool {
+    recipe.ways.iter().any(|way| matches!(way.how, How::Helm(_)) || !way.additions.inflations.is_empty())
+        || recipe.extras.iter().any(|extra| !extra.additions.inflations.is_empty())
+}
+
+fn visit(catalog: &Catalog, name: &str, seen: &mut BTreeSet<String>, order: &mut Vec<String>) {
+    let Some(item) = catalog.bundles.get(name) else { return };
+    for next in item.spec.depends_on.iter().map(|on| full_name(&item.source, &on.bundle)) {
+        let is_declared = catalog.bundles.contains_key(&next) || catalog.held.contains_key(&next);
+        if is_declared && seen.len() <= limits::CRD_PROVIDERS_MAX && seen.insert(next.clone()) {
+            visit(catalog, &next, seen, order);
+            order.push(next);
+        }
+    }
+}
+
+impl ProviderRecipe {
+    /// Gives each combination one rendering of this bundle from its own clusters. Splitting the combination by the
+    /// renderings of its dependencies would multiply the renderings of every chart.
+    pub(super) fn add_to(&self, all: &mut [Combination], common: &Common<'_>, clusters: Clusters<'_>, tools: &Tools) {
+        let own =
+            self.valid.as_ref().and_then(|(item, recipe)| recipe.combinations(item, common, clusters, tools).ok());
+        let own: Option<Vec<_>> =
+            own.map(|own| own.into_iter().map(|one| (one.clusters, Arc::new(one.input))).collect());
+        for one in all {
+            let mut provider = Provider { bundle: self.bundle.clone(), input: None };
+            if let Some(own) = &own {
+                let shared = own.iter().find(|(clusters, _)| !clusters.is_disjoint(&one.clusters));
+                let Some((_, input)) = shared.or(own.first()) else { continue };
+                provider.input = Some(Arc::clone(input));
+            }
+            one.input.providers.push(provider);
+        }
+    }
+}

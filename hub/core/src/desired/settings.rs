@@ -1,0 +1,64 @@
+//! What of a bundle's declaration shapes what a spoke does.
+
+use std::collections::BTreeMap;
+
+use proto_model::Settings;
+use proto_model::bind::CLUSTER;
+use proto_model::variant::{Adopt, Binds, Dependency, Drift, Ignore, OnRemoval};
+
+use crate::source::catalog::spec::{self, BundleSpec};
+use crate::source::catalog::{Declared, full_name, service_account};
+
+/// The settings that a bundle's declaration asks for. Health checks, and the rules that its objects need, join once
+/// those are known.
+pub(super) fn settings(item: &Declared<BundleSpec>) -> Settings {
+    let spec = &item.spec;
+    let flux = spec.variable_syntax == Some(spec::VariableSyntax::Flux);
+    let mut binds: BTreeMap<String, Binds> =
+        spec.variables.iter().map(|(name, one)| (name.clone(), Binds { identity: one.identity, flux })).collect();
+    if flux {
+        // Defaults and escapes apply even if no variable is listed, so one entry must carry the syntax.
+        binds.entry(CLUSTER.into()).or_insert(Binds { identity: false, flux });
+    }
+    let depends_on =
+        spec.depends_on.iter().map(|on| Dependency { bundle: full_name(&item.source, &on.bundle), until: on.until });
+    let needs_rules_2 = flux || spec.drift == Drift::Strict || spec.take_over_helm_release.is_some();
+    Settings {
+        namespace: spec.namespace.clone(),
+        binds,
+        depends_on: depends_on.collect(),
+        drift: spec.drift,
+        ignore: spec.ignore.iter().map(ignore).collect(),
+        adopt: match spec.adopt {
+            spec::Adopt::Always => Adopt::Always,
+            spec::Adopt::IfNoDiff => Adopt::IfNoDiff,
+            spec::Adopt::Never => Adopt::Never,
+        },
+        on_removal: match spec.on_removal {
+            spec::OnRemoval::Delete => OnRemoval::Delete,
+            spec::OnRemoval::Orphan => OnRemoval::Orphan,
+        },
+        // One that is none is a defect, which holds the bundle.
+        service_account: spec
+            .service_account
+            .as_ref()
+            .and_then(|text| service_account(text, spec.namespace.as_deref()).ok()),
+        replaces: spec.replaces.iter().map(|old| full_name(&item.source, old)).collect(),
+        keeps_pods: !spec.restart_on_change,
+        helm_release: spec.take_over_helm_release.clone(),
+        apply_rules: if needs_rules_2 { 2 } else { 0 },
+        ..Settings::default()
+    }
+}
+
+fn ignore(one: &spec::Ignore) -> Ignore {
+    let target = &one.target;
+    Ignore {
+        group: target.group.clone(),
+        kind: target.kind.clone(),
+        namespace: target.namespace.clone(),
+        name: target.name.clone(),
+        labels: target.label_selector.iter().flat_map(|selector| selector.rules()).collect(),
+        fields: one.fields.clone(),
+    }
+}

@@ -1,0 +1,5 @@
+//! The leader's unreplicated state, which is discarded when leadership ends.
+
+pub mod liveness;
+pub mod proposals;
+mod suspension_expiry;

@@ -1,0 +1,249 @@
+//! Every string that [`Fleet::apply`] stores: audit lines, results of operator requests and wave titles.
+//!
+//! **Do not reword these.** They are replicated state. Replicas compare state digests and stop the minority, so a replica
+//! with other text would be stopped after an upgrade. New wording needs a new [`LEVEL`](super::LEVEL), with the old text kept
+//! for lower levels. The same holds for [`time::utc`], [`time::span`] and [`Digest::short`]. Refusals are not stored and
+//! may change freely.
+
+use proto_model::suspend::CLUSTER;
+use proto_model::{Digest, limits, time};
+
+use super::Fleet;
+use crate::source::catalog::spec::RolloutPolicySpec;
+use crate::state::command::{Deed, Order};
+use crate::state::rollout::Place;
+
+/// The author of audit lines that no operator caused.
+pub(super) const HUB: &str = "drover-hub";
+pub(super) const BACKUP_STARTED: &str = "the backup follows";
+pub(super) const REPEATS_FAILED_CONTENT: &str = "it brings back what failed or was aborted";
+pub(super) const RETRIED_AFTER_ABORT: &str = "goes on with what was aborted";
+pub(super) const PAUSED: &str = "paused; nobody else is given the new content, and what is under way is ended";
+pub(super) const RESUMED: &str = "goes on";
+pub(super) const RESUMED_AFTER_FAILURE: &str = "goes on; clusters that failed so far do not count any more";
+pub(super) const EXPEDITED_WHILE_PAUSED: &str = "will go on without soak, windows and budgets once it is resumed";
+pub(super) const EXPEDITED: &str = "goes on without soak, windows and budgets";
+pub(super) const ABORTED: &str = "ended where it was";
+
+/// The name of a wave and its group, as history and status show it.
+#[must_use]
+pub fn wave_title(policy: &RolloutPolicySpec, place: &Place) -> String {
+    let wave = policy.waves.get(place.wave as usize);
+    let name = match wave.and_then(|wave| wave.name.as_ref()) {
+        Some(name) => name.clone(),
+        None if wave.is_none() => "the clusters that match no wave".into(),
+        None => format!("wave {}", place.wave + 1),
+    };
+    if place.group.is_empty() { name } else { format!("{name}, {}", place.group) }
+}
+
+pub(super) fn audit_line(fleet: &Fleet, deed: &Deed) -> String {
+    let text = action(deed);
+    let Deed::Rollout { bundle, order, .. } = deed else { return text };
+    let rollout = fleet.bundles.get(bundle).and_then(|bundle| bundle.rollout.as_deref());
+    let Some(rollout) = rollout.filter(|_| !matches!(order, Order::RollBack { .. } | Order::Unpin)) else {
+        return text;
+    };
+    let place = match order {
+        Order::Approve { wave } => Some(Place { wave: *wave, group: String::new() }),
+        _ => rollout.at.clone(),
+    };
+    let at = place.map(|place| format!(", {}", wave_title(&rollout.policy, &place))).unwrap_or_default();
+    format!("{text}: number {}, release {}{at}", rollout.number, rollout.release.short())
+}
+
+fn action(deed: &Deed) -> String {
+    match deed {
+        Deed::CreateToken(token) => {
+            format!("made join token {} for {}", token.id, token.names.join(", "))
+        }
+        Deed::RemoveCluster(cluster) => format!("removed cluster {cluster}"),
+        Deed::Leave { cluster, deletes_objects: false } => format!("let cluster {cluster} leave"),
+        Deed::CreateReplicaToken { id, .. } => format!("made replica token {id}"),
+        Deed::RemoveReplica(id) => format!("removed replica {id:016x} of the hub"),
+        Deed::Leave { cluster, deletes_objects: true } => {
+            format!("let cluster {cluster} leave, and its objects be deleted")
+        }
+        Deed::Suspend { cluster, bundle, span_millis } => {
+            format!("suspended {} for {}", target(cluster, bundle.as_deref()), time::span(span_millis / 1_000))
+        }
+        Deed::Backup => "took a backup of the hub".into(),
+        Deed::ResumeHub => "let the hub go on after its recovery".into(),
+        Deed::Resume { cluster, bundle } => format!("resumed {}", target(cluster, bundle.as_deref())),
+        Deed::ReplaceCluster(cluster) => format!("replaced cluster {cluster}"),
+        Deed::RevokeCluster(cluster) => format!("revoked cluster {cluster}"),
+        Deed::ApproveRewind { source, commit } => {
+            format!("approved the rewind of {source} to {commit}")
+        }
+        Deed::Rollout { bundle, order, .. } => rollout_action(order, bundle),
+        Deed::ApproveDeletions { bundle, .. } => format!("approved deletions of {bundle}"),
+    }
+}
+
+fn rollout_action(order: &Order, bundle: &str) -> String {
+    let rollout = format!("the rollout of {bundle}");
+    match order {
+        Order::Pause => format!("paused {rollout}"),
+        Order::Resume => format!("resumed {rollout}"),
+        Order::Approve { wave } => format!("approved wave {} of {rollout}", wave + 1),
+        Order::Retry { cluster: None } => format!("retried {rollout}"),
+        Order::Retry { cluster: Some(cluster) } => format!("retried {cluster} in {rollout}"),
+        Order::Skip { cluster } => format!("skipped {cluster} in {rollout}"),
+        Order::Abort => format!("aborted {rollout}"),
+        Order::Supersede => format!("superseded {rollout}"),
+        Order::Expedite => format!("expedited {rollout}"),
+        Order::RollBack { to } => format!("rolled {bundle} back to release {}", to.short()),
+        Order::Unpin => format!("let {bundle} follow Git again"),
+    }
+}
+
+fn target(cluster: &str, bundle: Option<&str>) -> String {
+    bundle.map_or_else(|| format!("cluster {cluster}"), |bundle| format!("{bundle} in cluster {cluster}"))
+}
+
+pub(super) fn join_token_created(id: &str) -> String {
+    format!("made join token {id}")
+}
+
+pub(super) fn replica_removed(id: u64) -> String {
+    format!("removed replica {id:016x}")
+}
+
+pub(super) fn cluster_revoked(name: &str) -> String {
+    format!("revoked the certificates of {name}; its stream ends now")
+}
+
+pub(super) fn rewind_approved(source: &str, commit: &str) -> String {
+    format!("{source} may go back to {commit}")
+}
+
+pub(super) fn deletions_approved(bundle: &str, clusters: usize) -> String {
+    format!("approved the deletions of {bundle} in {clusters} clusters")
+}
+
+pub(super) fn cluster_replaced(name: &str, incarnation: u64) -> String {
+    format!(
+        "{name} may join anew as incarnation {incarnation}; make it a token with \
+             `drover cluster join-token --cluster {name}`"
+    )
+}
+
+pub(super) fn cluster_already_leaving(name: &str, since_unix_millis: u64) -> String {
+    format!(
+        "{name} leaves the fleet since {}; `drover explain {name}` shows how far it is",
+        time::utc(since_unix_millis)
+    )
+}
+
+pub(super) fn cluster_leaving(name: &str, count: usize, deletes_objects: bool) -> String {
+    let bundles = if count == 1 { "bundle" } else { "bundles" };
+    if deletes_objects {
+        format!(
+            "{name} leaves the fleet: its {count} {bundles} are removed with their objects, as far as the deletion \
+                 guard lets them go, and then it is forgotten. `drover status --cluster {name}` shows what is held, and \
+                 `drover rollout approve BUNDLE --deletions` lets it go"
+        )
+    } else {
+        format!(
+            "{name} leaves the fleet: the marks are taken off the objects of its {count} {bundles}, which stay as \
+                 they are, and then it is forgotten. `drover explain {name}` shows how far it is"
+        )
+    }
+}
+
+pub(super) fn cluster_left(name: &str) -> String {
+    format!("cluster {name} has left the fleet")
+}
+
+pub(super) fn cluster_removed(name: &str) -> String {
+    format!("removed {name} from the fleet; its workloads stay as they are")
+}
+
+pub(super) fn hub_recovered(state_unix_millis: u64) -> String {
+    format!("recovered from the state of {}", time::utc(state_unix_millis))
+}
+
+pub(super) fn hub_resumed(late: usize) -> String {
+    let waits = match late {
+        0 => String::new(),
+        1 => "; one cluster has not said yet what it holds, and is left as it is until then".into(),
+        late => format!("; {late} clusters have not said yet what they hold, and are left as they are until then"),
+    };
+    format!("the hub goes on, and moves clusters to what Git says{waits}")
+}
+
+pub(super) fn replica_token_created(id: &str) -> String {
+    format!("made replica token {id}")
+}
+
+pub(super) fn replica_joined(replica: u64, token: &str) -> String {
+    format!("replica {replica:016x} joined the hub with token {token}")
+}
+
+pub(super) fn source_moved(source: &str, head: &str) -> String {
+    format!("{source} is read from another place: its head {head} is forgotten")
+}
+
+pub(super) fn scope_name(cluster: &str, scope: &str) -> String {
+    if scope == CLUSTER { cluster.to_owned() } else { format!("{scope} in {cluster}") }
+}
+
+pub(super) fn suspension_expired(cluster: &str, scope: &str) -> String {
+    format!("the suspension of {} is over", scope_name(cluster, scope))
+}
+
+pub(super) fn suspended(cluster: &str, bundle: Option<&str>, until_unix_millis: u64) -> String {
+    format!(
+        "suspended {} until {}: nothing of it is changed, drift neither; `drover resume {cluster}{}` ends it before",
+        scope_name(cluster, bundle.unwrap_or(CLUSTER)),
+        time::utc(until_unix_millis),
+        bundle.map(|name| format!(" {name}")).unwrap_or_default()
+    )
+}
+
+pub(super) fn suspension(cluster: &str, scope: &str, until_unix_millis: u64) -> String {
+    format!("{} until {}", scope_name(cluster, scope), time::utc(until_unix_millis))
+}
+
+pub(super) fn resumed(cluster: &str, scope: &str, others: &[String]) -> String {
+    let still = if others.is_empty() { String::new() } else { format!("; still suspended: {}", others.join(", ")) };
+    format!("resumed {}{still}", scope_name(cluster, scope))
+}
+
+pub(super) fn rollout_result(name: &str, message: &str) -> String {
+    format!("{name}: {message}")
+}
+
+pub(super) fn retried_after_rollback(name: &str, starts_now: bool) -> String {
+    let when = if starts_now { "now" } else { "once those that go back are there" };
+    format!("{name}: what Git wants is tried again {when}")
+}
+
+pub(super) fn unpinned(name: &str, release: Digest) -> String {
+    format!("{name} follows Git again, and is no longer held at release {}", release.short())
+}
+
+pub(super) fn rolled_back(name: &str, to: Digest, commit: &str) -> String {
+    format!(
+        "{name} goes back to release {} of commit {}, and stays there until `drover rollback {name} --unpin`",
+        to.short(),
+        commit
+    )
+}
+
+pub(super) fn resumed_while_impaired() -> String {
+    let minutes = limits::IMPAIRED_SECS_MAX / 60;
+    format!("goes on; for {minutes} minutes silence counts for what it is, also where the hub may be the cause")
+}
+
+pub(super) fn clusters_retried(count: usize) -> String {
+    format!("waits anew for {count} clusters")
+}
+
+pub(super) fn wave_approved(wave: u32) -> String {
+    format!("approved wave {}", wave + 1)
+}
+
+pub(super) fn cluster_skipped(cluster: &str) -> String {
+    format!("leaves {cluster} out of this rollout")
+}

@@ -1,0 +1,157 @@
+//! What waits for the leader gets its turn.
+
+use super::*;
+
+fn enrol(cluster: &str) -> Command {
+    Command::Enrol { cluster: cluster.into(), token: "t".into(), key: Digest::of(cluster.as_bytes()) }
+}
+
+fn attach(cluster: &str, session: u64) -> Command {
+    Command::Attach { cluster: cluster.into(), session, presented: 0, uid: "u".into(), incarnation: 0 }
+}
+
+fn join(hub: &mut Hub, cluster: &str) {
+    hub.waiting.push(Command::Token(Token { names: vec!["*".into()], ..token(100) }));
+    hub.waiting.push(enrol(cluster));
+    hub.run();
+}
+
+#[test]
+fn many_attach_in_one_entry_and_who_is_refused_harms_nobody() {
+    let mut hub = Hub::new(&[]);
+    let admits = Token { names: vec!["*".into()], ..token(100) };
+    hub.waiting.push(Command::Token(admits));
+    for cluster in ["a", "b"] {
+        hub.waiting.push(enrol(cluster));
+        hub.waiting.push(attach(cluster, 1));
+    }
+    hub.waiting.push(attach("nobody", 1));
+    hub.waiting.push(attach("a", 1));
+    hub.waiting.push(attach("b", 2));
+    let mut sizes = Vec::new();
+    while let Some(next) = hub.waiting.next(&hub.fleet, &hub.world, &Guard::default(), hub.now) {
+        sizes.push((next.entry.commands.len(), hub.fleet.apply(&next.entry).is_ok()));
+    }
+    assert_eq!(sizes, [(5, true), (1, false), (1, false), (1, true)]);
+    assert_eq!((hub.fleet.clusters["a"].session, hub.fleet.clusters["b"].session), (1, 2));
+}
+
+#[test]
+fn moves_take_turns_with_what_never_pauses() {
+    let mut hub = Hub::new(&["a"]);
+    let pair = hub.world.variant("ConfigMap", &names(2));
+    for command in hub.commands("c1", &[("web", pair)], &["a"]) {
+        hub.waiting.push(command);
+    }
+    for turn in 0..3 {
+        // Somebody always has something to say.
+        hub.waiting.push(Command::Token(Token { id: format!("t{turn}"), ..token(1) }));
+        let next = hub.waiting.next(&hub.fleet, &hub.world, &Guard::default(), hub.now).unwrap();
+        hub.fleet.apply(&next.entry).unwrap();
+    }
+    assert!(hub.bundle("web").is_at_goal());
+    assert!(!hub.waiting.is_empty());
+}
+
+#[test]
+fn moves_that_wait_for_room_are_looked_at_again_where_their_bundle_changed() {
+    let mut hub = Hub::new(&[]);
+    let all: Vec<String> = (0..3_000).map(|n| format!("c{n}")).collect();
+    let declared = all.iter().map(|name| (name.clone(), BTreeMap::from([("a".into(), "b".into())]))).collect();
+    while let Some(command) = publish::declare(&hub.fleet, "main", &declared) {
+        hub.waiting.push(command);
+        hub.run();
+    }
+    let (all, pair) = (all.iter().map(String::as_str).collect::<Vec<_>>(), hub.world.variant("ConfigMap", &names(2)));
+    for command in hub.commands("c1", &[("x", pair), ("y", pair)], &all) {
+        hub.waiting.push(command);
+    }
+    while hub.fleet.bundles.get("main/x").is_none_or(|bundle| bundle.assigned.is_empty()) {
+        let next = hub.waiting.next(&hub.fleet, &hub.world, &Guard::default(), hub.now).unwrap();
+        hub.fleet.apply(&next.entry).unwrap();
+    }
+    assert!(hub.bundle("y").assigned.is_empty(), "no room for both in one entry");
+    let other = hub.world.variant("ConfigMap", &names(3));
+    for command in hub.commands("c2", &[("x", pair), ("y", other)], &all) {
+        hub.waiting.push(command);
+    }
+    hub.run();
+    assert_eq!(hub.fleet.assigned(&hub.bundle("y"), 0), Some(other));
+    assert_eq!(hub.generation("c0"), 2, "once for each bundle");
+}
+
+#[test]
+fn tokens_that_ran_out_make_room() {
+    let mut fleet = Fleet::new("h");
+    for n in 0..limits::JOIN_TOKENS_MAX {
+        let admits = Token { id: format!("t{n}"), names: vec!["*".into()], expires_unix_millis: 10, ..token(1) };
+        apply(&mut fleet, Command::Token(admits)).unwrap();
+        let cluster = format!("c{n}");
+        let enrol = Command::Enrol { cluster, token: format!("t{n}"), key: Digest([1; 32]) };
+        apply(&mut fleet, enrol).unwrap();
+    }
+    let more = Token { id: "more".into(), ..token(1) };
+    assert!(apply(&mut fleet, Command::Token(more.clone())).is_err(), "none has run out yet");
+    let entry = Entry { parent: fleet.revision, at_unix_millis: 20, commands: vec![Command::Token(more)] };
+    fleet.apply(&entry).unwrap();
+    assert_eq!(fleet.tokens.len(), 1);
+}
+
+#[test]
+fn what_was_said_in_an_earlier_session_comes_too_late() {
+    let mut hub = Hub::new(&["a"]);
+    let pair = hub.world.variant("ConfigMap", &names(1));
+    hub.publish("c1", &[("web", pair)]);
+    join(&mut hub, "a");
+    let (before, generation) = (hub.session("a"), hub.generation("a"));
+    hub.waiting.push(attach("a", before.number + 1));
+    hub.run();
+    let now = hub.session("a");
+    let healthy = Report { bundle: "main/web".into(), generation, ..hub.a_report(&pair) };
+    let degraded = Report { health: Health::Degraded, ..healthy.clone() };
+    // Whoever served the spoke before brings what it remembers after what was said since, and before.
+    hub.waiting.report("a".into(), now, degraded.clone());
+    hub.waiting.report("a".into(), before, healthy.clone());
+    hub.run();
+    assert_eq!(hub.bundle("web").health(0), Health::Degraded);
+    assert!(!crate::leader::proposals::is_news(&hub.fleet, "a", before, &healthy));
+    hub.waiting.report("a".into(), before, healthy);
+    hub.run();
+    assert_eq!(hub.bundle("web").health(0), Health::Degraded);
+}
+
+#[test]
+fn a_replica_that_missed_a_replacement_speaks_of_the_cluster_before() {
+    let mut hub = Hub::new(&["a"]);
+    join(&mut hub, "a");
+    let late =
+        |incarnation| Command::Attach { cluster: "a".into(), session: 9, presented: 8, uid: "old".into(), incarnation };
+    let incarnation = hub.fleet.clusters["a"].incarnation;
+    let entry = |hub: &Hub, command| Entry { parent: hub.fleet.revision, at_unix_millis: 0, commands: vec![command] };
+    let refused = hub.fleet.apply(&entry(&hub, late(incarnation + 1)));
+    assert!(refused.is_err_and(|error| error.to_string().contains("replaced")));
+    assert_eq!(hub.fleet.apply(&entry(&hub, late(incarnation))), Ok(vec![Answer::Done]));
+}
+
+/// A replica that was cut off brings what it heard long ago, of the same session and the same content.
+#[test]
+fn a_report_from_before_the_assignment_counts_neither_before_nor_after_a_newer_one() {
+    let mut hub = Hub::new(&["a"]);
+    let (one, two) = (hub.world.variant("ConfigMap", &names(2)), hub.world.variant("ConfigMap", &names(3)));
+    for (commit, pair) in [("c1", one), ("c2", two), ("c3", one)] {
+        hub.publish(commit, &[("web", pair)]);
+    }
+    assert_eq!(hub.generation("a"), 3);
+    hub.report("a", "web", 1, Some(one));
+    assert_eq!(hub.bundle("web").health(0), Health::Unknown);
+    let session = hub.session("a");
+    let newer = Report { bundle: "main/web".into(), generation: 3, health: Health::Progressing, ..hub.a_report(&one) };
+    hub.waiting.report("a".into(), session, newer.clone());
+    hub.run();
+    hub.report("a", "web", 1, Some(one));
+    assert_eq!(hub.bundle("web").health(0), Health::Progressing);
+    // It goes on with what is said of this assignment.
+    hub.waiting.report("a".into(), session, Report { health: Health::Healthy, ..newer });
+    hub.run();
+    assert!(hub.bundle("web").is_settled(0));
+}

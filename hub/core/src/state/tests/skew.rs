@@ -1,0 +1,77 @@
+//! Spokes that are older than the hub.
+
+use super::*;
+use crate::sync::admission;
+
+impl Hub {
+    fn variant_needing(&mut self, rules: u32, objects: &[String]) -> Pair {
+        let pair = self.world.variant("ConfigMap", objects);
+        self.world.2.insert(pair.variant, rules);
+        pair
+    }
+
+    fn connect_spoke(&mut self, cluster: &str, rules: u32) {
+        if let Some(command) =
+            admission::spoke_rules(&self.fleet, cluster, self.fleet.clusters[cluster].session_id(), rules)
+        {
+            self.waiting.push(command);
+        }
+        self.run();
+    }
+
+    fn assignment(&self, cluster: &str, bundle: &str) -> Option<Pair> {
+        self.fleet.assigned(&self.fleet.bundles[bundle], self.fleet.clusters[cluster].number)
+    }
+}
+
+fn upgraded_hub() -> Hub {
+    let mut hub = Hub::new(&["old", "new"]);
+    hub.waiting.push(Command::Level(SPOKE_RULES_LEVEL));
+    hub.run();
+    hub.connect_spoke("old", 0);
+    hub.connect_spoke("new", 2);
+    hub
+}
+
+#[test]
+fn only_the_bundle_that_needs_a_newer_spoke_is_held() {
+    let mut hub = upgraded_hub();
+    let (before, after) = (hub.variant_needing(1, &names(1)), hub.variant_needing(2, &names(2)));
+    let spoke = hub.variant_needing(1, &["spoke".into()]);
+    hub.publish("c1", &[("web", before)]);
+    hub.publish("c2", &[("web", after), ("spoke", spoke)]);
+    assert_eq!(hub.assignment("new", "main/web"), Some(after));
+    assert_eq!(hub.assignment("old", "main/web"), Some(before));
+    assert_eq!(hub.assignment("old", "main/spoke"), Some(spoke));
+    hub.connect_spoke("old", 2);
+    assert_eq!(hub.assignment("old", "main/web"), Some(after));
+}
+
+#[test]
+fn an_object_that_moves_to_a_held_bundle_stays_with_its_owner() {
+    let mut hub = upgraded_hub();
+    let objects = names(2);
+    let both = hub.variant_needing(0, &objects);
+    let (kept, moved) = (hub.variant_needing(0, &objects[..1]), hub.variant_needing(2, &objects[1..]));
+    hub.publish("c1", &[("web", both)]);
+    hub.publish("c2", &[("web", kept), ("api", moved)]);
+    assert_eq!((hub.assignment("old", "main/web"), hub.assignment("old", "main/api")), (Some(both), None));
+    hub.connect_spoke("old", 2);
+    assert_eq!((hub.assignment("old", "main/web"), hub.assignment("old", "main/api")), (Some(kept), Some(moved)));
+}
+
+#[test]
+fn a_downgraded_spoke_gets_no_further_new_features() {
+    let mut hub = upgraded_hub();
+    hub.connect_spoke("new", 0);
+    let pair = hub.variant_needing(2, &names(1));
+    hub.publish("c1", &[("web", pair)]);
+    assert_eq!(hub.assignment("new", "main/web"), None);
+}
+
+#[test]
+fn nothing_is_stored_while_an_old_replica_may_run() {
+    let mut hub = Hub::new(&["new"]);
+    hub.connect_spoke("new", 2);
+    assert_eq!(hub.fleet.clusters["new"].apply_rules, None);
+}

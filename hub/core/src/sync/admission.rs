@@ -1,0 +1,334 @@
+//! Who may attach: what a Hello presents against what Fleet knows.
+
+use proto_model::delta::{Hello, Refusal};
+use proto_model::variant::BASELINE_APPLY_RULES;
+use proto_model::{Digest, Fence};
+
+use crate::state::command::{Command, Quarantine};
+use crate::state::{Cluster, Fleet, SPOKE_RULES_LEVEL, SessionId};
+
+/// Knows again what this hub said itself, and nothing that a spoke made up.
+pub trait Vouch {
+    /// Whether this hub gave a cluster this fence.
+    fn knows_fence(&self, cluster: &str, fence: &Fence, mac: &[u8]) -> bool;
+    /// The counter of a session token that this hub gave to this cluster.
+    fn read_session(&self, cluster: &str, incarnation: u64, token: &[u8]) -> Option<u64>;
+}
+
+/// A session that may be opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Admitted {
+    /// Which.
+    pub session: SessionId,
+    /// The counter of the session whose token the spoke presents; 0: none.
+    pub presented: u64,
+}
+
+impl Admitted {
+    /// What brings it into the log.
+    #[must_use]
+    pub fn attach(&self, fleet: &Fleet, cluster: &str, hello: &Hello) -> Command {
+        Command::Attach {
+            cluster: cluster.to_owned(),
+            session: self.session.number,
+            presented: self.presented,
+            uid: hello.cluster_uid.clone(),
+            incarnation: said(fleet, self.session.incarnation),
+        }
+    }
+}
+
+/// The command that stores the apply rules from a spoke's Hello; `None` if they are stored already, or while a replica could
+/// not read the command.
+#[must_use]
+pub fn spoke_rules(fleet: &Fleet, cluster: &str, session: SessionId, reported: u32) -> Option<Command> {
+    let known = fleet.clusters.get(cluster).filter(|known| known.session_id() == session)?;
+    let apply_rules = reported.max(BASELINE_APPLY_RULES);
+    (fleet.level >= SPOKE_RULES_LEVEL && known.supported_rules() != apply_rules).then(|| Command::SpokeRules {
+        cluster: cluster.to_owned(),
+        incarnation: session.incarnation,
+        session: session.number,
+        apply_rules,
+    })
+}
+
+/// What brings a quarantine into the log.
+#[must_use]
+pub fn quarantine(fleet: &Fleet, known: &Cluster, cluster: &str, reason: Quarantine) -> Command {
+    Command::Quarantine { cluster: cluster.to_owned(), reason, incarnation: said(fleet, known.incarnation) }
+}
+
+/// Replicas of a version before cannot read an entry that says it.
+fn said(fleet: &Fleet, incarnation: u64) -> u64 {
+    if fleet.level >= 2 { incarnation } else { 0 }
+}
+
+/// Why a Hello is not admitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Denied {
+    /// The session ends with this.
+    Refused(Refusal),
+    /// The identity must not be served until an operator replaced it.
+    Quarantined(Quarantine),
+    /// The spoke was told more than this replica knows of: where it leads, the hub's directory is older than the fleet.
+    Ahead,
+}
+
+/// Whether a certificate's holder is served at all. Asked at Hello, at each change of Fleet and at
+/// each renewal: the TLS verifier is skipped where a session is resumed.
+///
+/// # Errors
+/// Why not.
+pub fn standing<'a>(fleet: &'a Fleet, cluster: &str, key: Digest) -> Result<&'a Cluster, Refusal> {
+    let known = fleet.clusters.get(cluster).ok_or(Refusal::Removed)?;
+    // After a replacement nobody holds the name until the next one joins.
+    if known.revoked || known.key != Some(key) {
+        return Err(Refusal::Revoked);
+    }
+    match known.quarantine {
+        Some(reason) => Err(refusal(reason)),
+        None => Ok(known),
+    }
+}
+
+/// Whether a Hello may open a session, and which. `confirmed` is the last session in which the spoke spoke after its
+/// Welcome, as far as this replica remembers: it speaks once the token lies durably with it.
+///
+/// # Errors
+/// Why not.
+pub fn admit(
+    fleet: &Fleet,
+    known: &Cluster,
+    cluster: &str,
+    hello: &Hello,
+    mac: &impl Vouch,
+    confirmed: u64,
+) -> Result<Admitted, Denied> {
+    if !hello.fence.hub_id.is_empty() {
+        if hello.fence.hub_id != fleet.hub_id {
+            return Err(Denied::Refused(Refusal::ForeignFence));
+        }
+        if !mac.knows_fence(cluster, &hello.fence, &hello.fence_mac) {
+            return Err(Denied::Quarantined(Quarantine::ForeignFence));
+        }
+        let rank = |fence: &Fence| (fence.epoch, fence.incarnation, fence.generation);
+        if rank(&hello.fence) > rank(&fleet.fence(known)) {
+            return Err(Denied::Ahead);
+        }
+    }
+    if known.uid.as_ref().is_some_and(|uid| *uid != hello.cluster_uid) {
+        return Err(Denied::Quarantined(Quarantine::OtherCluster));
+    }
+    let presented = if hello.session_token.is_empty() {
+        0
+    } else {
+        // A token of an incarnation before this one, or of nobody's, is worth none.
+        mac.read_session(cluster, known.incarnation, &hello.session_token).unwrap_or(0)
+    };
+    // A hub that was recovered has forgotten sessions: until it has heard what the spoke holds, a later one is no riddle.
+    if presented > known.session && fleet.is_counted(known) {
+        return Err(Denied::Ahead);
+    }
+    // Any number of Welcomes may have been lost on their way. A token is too old once the spoke has
+    // shown a newer one, now or in a session before.
+    if presented >= known.presented.max(confirmed) {
+        let number = known.session.max(presented) + 1;
+        Ok(Admitted { session: SessionId { incarnation: known.incarnation, number }, presented })
+    } else {
+        Err(Denied::Quarantined(Quarantine::DuplicateIdentity))
+    }
+}
+
+/// What a quarantine tells the spoke.
+#[must_use]
+pub fn refusal(reason: Quarantine) -> Refusal {
+    match reason {
+        Quarantine::DuplicateIdentity => Refusal::DuplicateIdentity,
+        Quarantine::OtherCluster => Refusal::OtherCluster,
+        Quarantine::ForeignFence => Refusal::ForeignFence,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+
+    use proto_model::assign::{self, RULES};
+
+    use super::*;
+
+    const HUB: &str = "ab12";
+
+    /// It writes down what it vouches for.
+    struct Said;
+
+    impl Said {
+        fn fence(cluster: &str, fence: &Fence) -> Vec<u8> {
+            format!("{cluster} {fence:?}").into_bytes()
+        }
+
+        fn session(cluster: &str, incarnation: u64, session: u64) -> Vec<u8> {
+            format!("{cluster} {incarnation} {session}").into_bytes()
+        }
+    }
+
+    impl Vouch for Said {
+        fn knows_fence(&self, cluster: &str, fence: &Fence, mac: &[u8]) -> bool {
+            Self::fence(cluster, fence) == mac
+        }
+
+        fn read_session(&self, cluster: &str, incarnation: u64, token: &[u8]) -> Option<u64> {
+            (0..20).find(|session| Self::session(cluster, incarnation, *session) == token)
+        }
+    }
+
+    fn admit(fleet: &Fleet, known: &Cluster, hello: &Hello, confirmed: u64) -> Result<u64, Denied> {
+        super::admit(fleet, known, "a", hello, &Said, confirmed).map(|admitted| {
+            assert_eq!(admitted.session.number, known.session.max(admitted.presented) + 1);
+            admitted.presented
+        })
+    }
+
+    fn cluster(session: u64) -> Cluster {
+        Cluster {
+            number: 0,
+            incarnation: 1,
+            generation: 3,
+            declared: None,
+            declared_by: None,
+            declaration_removed: false,
+            token_labels: std::collections::BTreeMap::new(),
+            key: Some(Digest::of(b"key")),
+            token: None,
+            uid: (session > 0).then(|| "uid".into()),
+            session,
+            presented: session.saturating_sub(1),
+            revoked: false,
+            revoked_at: 0,
+            quarantine: None,
+            since_unix_millis: 0,
+            leaving: None,
+            counted_in: 0,
+            apply_rules: None,
+        }
+    }
+
+    fn hello(session: Option<u64>) -> Hello {
+        Hello {
+            fence: Fence::default(),
+            fence_mac: Vec::new(),
+            root: assign::root(&std::collections::BTreeMap::new()),
+            level: Digest::of(b""),
+            session_token: session.map(|one| Said::session("a", 1, one)).unwrap_or_default(),
+            cluster_uid: "uid".into(),
+            rules: RULES,
+            version: "1".into(),
+            asks: 0,
+            suspends: 0,
+            suspended: false,
+            recounts: 0,
+            apply_rules: 0,
+        }
+    }
+
+    fn admitted(session: u64, presented: Option<u64>, confirmed: u64) -> Result<u64, Denied> {
+        admit(&Fleet::new(HUB), &cluster(session), &hello(presented), confirmed)
+    }
+
+    const DUPLICATE: Result<u64, Denied> = Err(Denied::Quarantined(Quarantine::DuplicateIdentity));
+
+    #[test]
+    fn the_current_token_takes_over_and_an_older_one_is_a_duplicate() {
+        assert_eq!(admitted(0, None, 0), Ok(0));
+        assert_eq!(admitted(5, Some(5), 5), Ok(5));
+        assert_eq!(admitted(5, Some(4), 5), DUPLICATE);
+        assert_eq!(admitted(5, Some(3), 0), DUPLICATE);
+        assert_eq!(admitted(5, None, 5), DUPLICATE);
+        // From a forged token nothing can be told.
+        let mut forged = hello(Some(5));
+        forged.session_token[0] ^= 1;
+        assert_eq!(admit(&Fleet::new(HUB), &cluster(5), &forged, 5), DUPLICATE);
+    }
+
+    #[test]
+    fn a_welcome_that_was_lost_makes_no_duplicate() {
+        assert_eq!(admitted(5, Some(4), 4), Ok(4));
+        assert_eq!(admitted(1, None, 0), Ok(0));
+        // Nor do several, one after another; what was shown before a restart is known from the log.
+        let lost = Cluster { presented: 2, ..cluster(5) };
+        let with = |token| admit(&Fleet::new(HUB), &lost, &hello(Some(token)), 0);
+        assert_eq!((with(2), with(1)), (Ok(2), DUPLICATE));
+    }
+
+    #[test]
+    fn a_hub_that_lost_what_it_said_quarantines_nobody() {
+        assert_eq!(admitted(5, Some(6), 0), Err(Denied::Ahead));
+        let fence = Fence { hub_id: HUB.into(), epoch: 1, incarnation: 1, generation: 4 };
+        let mut ahead = hello(Some(5));
+        ahead.fence_mac = Said::fence("a", &fence);
+        ahead.fence = fence;
+        let denied = admit(&Fleet::new(HUB), &cluster(5), &ahead, 5);
+        assert_eq!(denied, Err(Denied::Ahead));
+    }
+
+    #[test]
+    fn a_hub_that_was_recovered_takes_back_who_is_ahead_of_it() {
+        let fleet = Fleet::new(HUB).recovered(1_700_000_000_000);
+        let fence = Fence { hub_id: HUB.into(), epoch: 1, incarnation: 1, generation: 9 };
+        let mut ahead = hello(Some(8));
+        ahead.fence_mac = Said::fence("a", &fence);
+        ahead.fence = fence;
+        assert_eq!(admit(&fleet, &cluster(5), &ahead, 5), Ok(8));
+        // Once it has said what it holds, being ahead is one again.
+        let counted = Cluster { counted_in: fleet.epoch, ..cluster(5) };
+        assert_eq!(admit(&fleet, &counted, &ahead, 5), Err(Denied::Ahead));
+    }
+
+    #[test]
+    fn after_a_replacement_the_first_session_needs_no_token() {
+        let replaced = Cluster { incarnation: 2, ..cluster(0) };
+        assert_eq!(admit(&Fleet::new(HUB), &replaced, &hello(None), 0), Ok(0));
+        // Even with a token of the incarnation before.
+        assert_eq!(admit(&Fleet::new(HUB), &replaced, &hello(Some(5)), 0), Ok(0));
+    }
+
+    #[test]
+    fn a_forged_fence_and_another_cluster_are_quarantined() {
+        let fence = Fence { hub_id: HUB.into(), epoch: 1, incarnation: 1, generation: 3 };
+        let mut known = hello(Some(5));
+        known.fence_mac = Said::fence("a", &fence);
+        known.fence = fence;
+        assert_eq!(admit(&Fleet::new(HUB), &cluster(5), &known, 5), Ok(5));
+
+        let mut forged = known.clone();
+        forged.fence.generation = 9;
+        let foreign = Err(Denied::Quarantined(Quarantine::ForeignFence));
+        assert_eq!(admit(&Fleet::new(HUB), &cluster(5), &forged, 5), foreign);
+
+        let mut moved = known.clone();
+        moved.cluster_uid = "other".into();
+        let other = Err(Denied::Quarantined(Quarantine::OtherCluster));
+        assert_eq!(admit(&Fleet::new(HUB), &cluster(5), &moved, 5), other);
+
+        let mut strange = known;
+        strange.fence.hub_id = "cd34".into();
+        let refused = Err(Denied::Refused(Refusal::ForeignFence));
+        assert_eq!(admit(&Fleet::new(HUB), &cluster(5), &strange, 5), refused);
+    }
+
+    #[test]
+    fn standing_ends_with_the_key() {
+        let mut fleet = Fleet::new(HUB);
+        let key = Digest::of(b"key");
+        assert_eq!(standing(&fleet, "a", key).err(), Some(Refusal::Removed));
+        fleet.clusters.insert("a".into(), cluster(1));
+        assert!(standing(&fleet, "a", key).is_ok());
+        fleet.clusters.insert("a".into(), Cluster { key: None, ..cluster(1) });
+        assert_eq!(standing(&fleet, "a", key).err(), Some(Refusal::Revoked));
+        fleet.clusters.insert("a".into(), Cluster { revoked: true, ..cluster(1) });
+        assert_eq!(standing(&fleet, "a", key).err(), Some(Refusal::Revoked));
+        let quarantine = Some(Quarantine::OtherCluster);
+        fleet.clusters.insert("a".into(), Cluster { quarantine, ..cluster(1) });
+        assert_eq!(standing(&fleet, "a", key).err(), Some(Refusal::OtherCluster));
+    }
+}

@@ -1,0 +1,5 @@
+//! The hub's side of one spoke's stream: admission, deltas, and resynchronization after a restore.
+
+pub mod admission;
+pub mod resync;
+pub mod session;

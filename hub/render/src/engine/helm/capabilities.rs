@@ -1,0 +1,157 @@
+//! What a chart finds in `.Capabilities.APIVersions`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hub_core::desired::Helm;
+use hub_core::source::catalog::Defect;
+use hub_core::source::yaml::{self, Node};
+use serde_json::Value as Json;
+
+use super::builtin_apis::{self, is_builtin};
+use super::chart::Chart;
+use crate::manifest::document::Placed;
+
+const HAS: &str = "APIVersions.Has";
+
+/// The APIs of one rendering, as `group/version` and `group/version/Kind`.
+#[derive(Default)]
+pub(super) struct Capabilities {
+    minor: u32,
+    served: BTreeSet<String>,
+    /// From the `crds/` of subcharts, which values can disable.
+    of_subcharts: BTreeSet<String>,
+    /// The literal arguments of `Has`, each with the templates that use it.
+    asked: BTreeMap<String, BTreeSet<String>>,
+    /// Whether a template uses the list in another way than `Has` with a literal.
+    asks_dynamically: bool,
+}
+
+impl Capabilities {
+    pub(super) fn of(helm: &Helm, chart: &Chart) -> Self {
+        let minor = helm.kube_version.split('.').nth(1).and_then(|minor| minor.parse().ok()).unwrap_or(u32::MAX - 1);
+        let served = builtin_apis::served(minor).chain(helm.api_versions.iter().cloned()).collect();
+        let mut all = Self { minor, served, ..Self::default() };
+        for (path, bytes) in chart.templates() {
+            for rest in String::from_utf8_lossy(bytes).split(".APIVersions").skip(1) {
+                if let Some(api) = rest.strip_prefix(".Has").and_then(literal) {
+                    all.asked.entry(api.to_owned()).or_default().insert(path.to_owned());
+                } else {
+                    all.asks_dynamically = true;
+                }
+            }
+        }
+        // `helm install` creates `crds/` before it renders the templates.
+        if !helm.skip_crds && all.has_open_questions() {
+            let (mut own, mut of_subcharts) = (BTreeSet::new(), BTreeSet::new());
+            for (path, bytes) in chart.in_each("crds/") {
+                let (documents, _) = yaml::read_lenient(bytes).unwrap_or_default();
+                let apis = if path.starts_with("crds/") { &mut own } else { &mut of_subcharts };
+                apis.extend(documents.iter().flat_map(|one| defined_by(&one.root.to_json())));
+            }
+            all.provide(own, chart);
+            all.of_subcharts = all.relevant(of_subcharts, chart);
+        }
+        all
+    }
+
+    /// Whether more CRDs could change the output.
+    pub(super) fn has_open_questions(&self) -> bool {
+        self.asks_dynamically || self.asked.keys().any(|api| !is_builtin(api) && !self.served.contains(api))
+    }
+
+    pub(super) fn provide(&mut self, apis: BTreeSet<String>, chart: &Chart) {
+        self.served.extend(self.relevant(apis, chart));
+    }
+
+    /// Drops the APIs that the chart does not mention: thousands of CRDs would not fit on a command line.
+    fn relevant(&self, mut apis: BTreeSet<String>, chart: &Chart) -> BTreeSet<String> {
+        let is_mentioned = |group: &String| {
+            let mut files = chart.in_each("templates/").chain(chart.in_each("values.yaml"));
+            files.any(|(_, bytes)| String::from_utf8_lossy(bytes).contains(group))
+        };
+        let mut groups = BTreeMap::new();
+        apis.retain(|api| {
+            let group = api.split('/').next().unwrap_or_default().to_owned();
+            self.asked.contains_key(api)
+                || self.asks_dynamically && *groups.entry(group).or_insert_with_key(is_mentioned)
+        });
+        apis
+    }
+
+    /// Whether a trial run must show which subcharts are enabled.
+    pub(super) fn depends_on_subcharts(&self) -> bool {
+        !self.of_subcharts.is_subset(&self.served)
+    }
+
+    /// Drops the APIs of subcharts that a trial run left out.
+    pub(super) fn keep_rendered(&mut self, objects: &[Placed]) {
+        let rendered: BTreeSet<String> = objects.iter().flat_map(|one| defined_by(&one.node.to_json())).collect();
+        self.of_subcharts.retain(|api| rendered.contains(api));
+    }
+
+    pub(super) fn list(&self) -> Vec<&str> {
+        self.served.union(&self.of_subcharts).map(String::as_str).collect()
+    }
+
+    /// Helm always lists the API versions compiled into it, including removed ones, and no flag takes them out. This
+    /// changes the argument of `Has` for those, so that it is false.
+    pub(super) fn hide_unserved(&self, chart: &mut Chart) {
+        let is_hidden = |api: &str| is_builtin(api) && !self.served.contains(api);
+        let paths: BTreeSet<&String> =
+            self.asked.iter().filter(|(api, _)| is_hidden(api)).flat_map(|(_, paths)| paths).collect();
+        for path in paths {
+            let Some(bytes) = chart.files.get_mut(path) else { continue };
+            let Ok(text) = std::str::from_utf8(bytes) else { continue };
+            let hide = |(at, part): (usize, &str)| match literal(part) {
+                Some(api) if at > 0 && is_hidden(api) => part.replacen('"', "\"unserved.", 1),
+                _ => part.to_owned(),
+            };
+            *bytes = text.split(HAS).enumerate().map(hide).collect::<Vec<_>>().join(HAS).into_bytes().into();
+        }
+    }
+
+    /// Notes on custom APIs that the chart does not find, and on objects with a removed API version.
+    pub(super) fn notes(&self, chart: &Chart, objects: &[Placed]) -> Vec<Defect> {
+        let is_missing = |api: &str| !is_builtin(api) && !self.served.contains(api) && !self.of_subcharts.contains(api);
+        let missing: Vec<&str> = self.asked.keys().map(String::as_str).filter(|api| is_missing(api)).collect();
+        let mut notes = Vec::new();
+        if let Some(path) = missing.first().and_then(|api| self.asked.get(*api)?.first()) {
+            let message = format!(
+                "the chart checks for APIs that it does not find: {}; if the clusters have them, list them in \
+                 render.apiVersions, or add the bundle with their CRDs to dependsOn",
+                missing.join(", ")
+            );
+            notes.push(chart.defect(path, 0, message).as_note());
+        }
+        for one in objects {
+            let text = |field| one.node.get(field).and_then(Node::text).unwrap_or_default();
+            let (version, minor) = (text("apiVersion"), self.minor);
+            if builtin_apis::is_removed(version, text("kind"), minor) {
+                let message = format!(
+                    "{}: Kubernetes 1.{minor} does not serve {version}; update the chart, or set render.kubeVersion",
+                    one.words()
+                );
+                notes.push(one.defect([], message).as_note());
+            }
+        }
+        notes
+    }
+}
+
+/// The quoted string at the start of a text.
+fn literal(text: &str) -> Option<&str> {
+    Some(text.trim_start().strip_prefix('"')?.split_once('"')?.0)
+}
+
+/// The APIs that an object defines, if it is a CRD.
+pub(crate) fn defined_by(object: &Json) -> Vec<String> {
+    let spec = &object["spec"];
+    let (Some("CustomResourceDefinition"), Some(group), Some(kind)) =
+        (object["kind"].as_str(), spec["group"].as_str(), spec["names"]["kind"].as_str())
+    else {
+        return Vec::new();
+    };
+    let versions = spec["versions"].as_array().into_iter().flatten().filter(|version| version["served"] != false);
+    let names = versions.filter_map(|version| version["name"].as_str());
+    names.flat_map(|name| [format!("{group}/{name}"), format!("{group}/{name}/{kind}")]).collect()
+}

@@ -1,0 +1,61 @@
+//! `kustomize build`, as a rendering, within Kustomize's own rules of what may be read from where.
+
+mod diagnostics;
+mod generators;
+mod graph;
+mod localize;
+
+use hub_core::desired::RenderInput;
+use hub_core::source::catalog::Defect;
+use proto_model::bind::is_flux;
+
+use crate::engine::early_binding::Early;
+use crate::engine::input::{self, Read};
+use crate::engine::manifests::at_file;
+use crate::error::Unrendered;
+use crate::exec::{Failure, Runs, Tool};
+use crate::manifest::document::Placed;
+use crate::manifest::output;
+use crate::render::{failed, not_laid_out};
+
+/// The objects of a kustomization.
+///
+/// # Errors
+/// All that is wrong with it, or with Kustomize.
+pub(crate) fn objects(
+    runs: Runs<'_>,
+    input: &RenderInput,
+    root: &str,
+    read: Read<'_>,
+    notes: &mut Vec<Defect>,
+    generated: &mut crate::GeneratedValues,
+) -> Result<Vec<Placed>, Unrendered> {
+    let mut files = input::collect(input, read, |_| true)?;
+    let Some(file) = graph::file_of(&files, root) else {
+        return Err(vec![at_file(root, "has no kustomization.yaml; add one, or name another folder")].into());
+    };
+    runs.programs.require(Tool::Kustomize, &file)?;
+    let all = graph::kustomizations(&files, root);
+    localize::verify_bases(input, &files)?;
+    generators::refuse_ciphertext(&all, &files)?;
+    if !input.early.0.is_empty() && !is_flux(&input.settings.binds) {
+        generators::bind(&all, &mut files, &Early::of(&input.early))?;
+    }
+    let charts = localize::render_charts(runs, input, read, notes, generated)?;
+    localize::rewrite(input, root, charts, &mut files)?;
+    let work = runs.programs.work().map_err(|failure| failed(Tool::Kustomize, &file, &failure))?;
+    for (path, bytes) in &files {
+        work.lay_out(path, bytes).map_err(|error| not_laid_out(path, Tool::Kustomize, &error))?;
+    }
+    let folder = if root.is_empty() { "." } else { root };
+    let args = vec!["build".into(), "--".into(), folder.into()];
+    let printed = runs.run(Tool::Kustomize, input.tools.kustomize.as_deref(), &work, args);
+    let printed = printed.map_err(|failure| {
+        let Failure::Complaint(text) = &failure else { return failed(Tool::Kustomize, &file, &failure) };
+        let text = localize::original_paths(&work.strip(text));
+        let place = diagnostics::names(&text).into_iter().rev().find_map(|name| graph::find(&all, &files, name));
+        let (file, line) = place.unwrap_or_else(|| (file.clone(), diagnostics::yaml_line(&text)));
+        vec![Defect { line, ..at_file(&file, diagnostics::words(&text)) }].into()
+    })?;
+    Ok(output::read("kustomize", &printed, |_| file.clone())?)
+}

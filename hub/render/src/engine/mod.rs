@@ -1,0 +1,9 @@
+//! Rendering engines: plain manifests, Helm, Kustomize, and patches applied to their output.
+
+pub(crate) mod early_binding;
+pub(crate) mod helm;
+pub(crate) mod input;
+pub(crate) mod kustomize;
+pub mod manifests;
+pub(crate) mod patches;
+pub(crate) mod providers;

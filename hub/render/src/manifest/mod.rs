@@ -1,0 +1,7 @@
+//! Parses and validates rendered manifests, whichever engine produced them.
+
+pub mod document;
+pub(crate) mod hooks;
+pub(crate) mod list_keys;
+pub(crate) mod output;
+pub(crate) mod validate;

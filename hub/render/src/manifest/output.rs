@@ -1,0 +1,136 @@
+//! What a program printed, as manifests: each with the file it comes from, as far as that is known.
+
+use hub_core::source::catalog::Defect;
+use hub_core::source::yaml::{self, Data, Node};
+
+use crate::engine::manifests::at_file;
+use crate::manifest::document::{self, Placed};
+use crate::manifest::list_keys;
+
+/// Reads a stream of documents that a program printed; `file_of` names the file that the document
+/// at a line of the stream comes from.
+pub(crate) fn read(program: &str, printed: &[u8], file_of: impl Fn(u32) -> String) -> Result<Vec<Placed>, Vec<Defect>> {
+    locate(program, document::read("", printed), file_of)
+}
+
+/// Reads Helm's output, in which the last of repeated keys and environment variables wins.
+pub(crate) fn read_chart(
+    printed: &[u8],
+    file_of: impl Fn(u32) -> String,
+    notes: &mut Vec<Defect>,
+) -> Result<Vec<Placed>, Vec<Defect>> {
+    let parsed =
+        yaml::read_lenient(printed).map_err(|error| vec![Defect { line: error.line, ..at_file("", error.message) }]);
+    let placed = parsed.and_then(|(documents, repeated)| {
+        let mut placed = document::place("", documents)?;
+        let mut note = |one: &Placed, field: String| {
+            let message = format!("{}: the chart sets {field} more than once; the last value is used", one.words());
+            notes.push(at_file(&file_of(one.line), message).as_note());
+        };
+        for key in repeated.iter().take(proto_model::limits::DEFECTS_PER_BUNDLE_MAX) {
+            if let Some(one) = placed.iter().rfind(|one| one.line <= key.line)
+                && let Some(path) = path_to(&one.node, key)
+            {
+                note(one, path);
+            }
+        }
+        for one in &mut placed {
+            for name in list_keys::dedup_env(&mut one.node) {
+                note(one, format!("environment variable {name}"));
+            }
+        }
+        Ok(placed)
+    });
+    locate("helm", placed, file_of)
+}
+
+fn path_to(node: &Node, wanted: &yaml::Key) -> Option<String> {
+    match &node.data {
+        Data::List(items) => {
+            items.iter().enumerate().find_map(|(at, item)| path_to(item, wanted).map(|rest| format!("/{at}{rest}")))
+        }
+        Data::Map(entries) => entries.iter().find_map(|(key, value)| {
+            let rest = if key == wanted { String::new() } else { path_to(value, wanted)? };
+            Some(format!("/{}{rest}", key.text))
+        }),
+        _ => None,
+    }
+}
+
+/// Replaces lines of a program's output with files of the source.
+fn locate(
+    program: &str,
+    read: Result<Vec<Placed>, Vec<Defect>>,
+    file_of: impl Fn(u32) -> String,
+) -> Result<Vec<Placed>, Vec<Defect>> {
+    let renamed = |line: u32| (file_of(line), 0);
+    match read {
+        Ok(placed) => Ok(placed
+            .into_iter()
+            .map(|one| {
+                let (file, line) = renamed(one.line);
+                Placed { file, line, node: without_lines(one.node) }
+            })
+            .collect()),
+        Err(defects) => Err(defects
+            .into_iter()
+            .map(|defect| {
+                let (file, line) = renamed(defect.line);
+                // It speaks of a file to exclude, which there is none of.
+                let message = defect.message.split("; ").next().unwrap_or_default();
+                let message = format!("{program} rendered something that {message}");
+                Defect { file, line, message, ..defect }
+            })
+            .collect()),
+    }
+}
+
+/// Lines of what was printed are no lines of a file that anybody has.
+fn without_lines(node: Node) -> Node {
+    let data = match node.data {
+        Data::List(items) => Data::List(items.into_iter().map(without_lines).collect()),
+        Data::Map(entries) => Data::Map(
+            entries
+                .into_iter()
+                .map(|(mut key, value)| {
+                    key.line = 0;
+                    (key, without_lines(value))
+                })
+                .collect(),
+        ),
+        other => other,
+    };
+    Node { line: 0, data }
+}
+
+/// A complaint for people: one line, without control characters, of a length that can be read.
+pub(crate) fn shown(text: &str) -> String {
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    hub_core::source::catalog::shown(&text, proto_model::limits::RENDER_COMPLAINT_SHOWN_BYTES_MAX)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_of_the_stream_name_files() {
+        let placed =
+            read("helm", b"---\na: b\nkind: X\napiVersion: v1\nmetadata: {name: x}\n", |line| format!("f{line}"))
+                .unwrap();
+        assert_eq!((placed[0].file.as_str(), placed[0].line), ("f2", 0));
+        assert_eq!(placed[0].defect(["metadata"], "").line, 0);
+        let defects = read("helm", b"---\na: [\n", |_| "f".into()).unwrap_err();
+        assert!(defects[0].message.starts_with("helm rendered something that "), "{defects:?}");
+    }
+
+    #[test]
+    fn long_complaints_keep_both_ends() {
+        let text = format!("begin {} end", "x\u{1b} ".repeat(10_000));
+        let shown = shown(&text);
+        assert!(
+            shown.starts_with("begin") && shown.ends_with("end") && shown.len() < 1_000 && !shown.contains('\u{1b}')
+        );
+    }
+}

@@ -1,0 +1,57 @@
+//! Notes on files that look like manifests or declarations and are not read.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
+use hub_core::desired::{Recipe, Wanted, unlisted};
+use hub_core::source::catalog::{API_VERSION, Catalog, Defect};
+use hub_core::source::tree::{Snapshot, is_declaration, is_vendored};
+use proto_model::limits;
+
+use crate::engine::manifests::{at_file, is_fleet_config};
+
+const DOCUMENTATION_AND_SCRIPTS: [&str; 4] = [".md", ".rst", ".adoc", ".sh"];
+
+pub(super) fn notes(root: &Path, catalog: &Catalog, wanted: &Wanted, snapshot: &Snapshot) -> Vec<Defect> {
+    let unlisted = unlisted(catalog, wanted, snapshot);
+    let mut notes = Vec::new();
+    for (path, file) in &snapshot.files {
+        let name = path.rsplit('/').next().unwrap_or(path).to_lowercase();
+        let is_candidate = unlisted.contains_key(path) || name.contains("drover.y");
+        let is_prose = DOCUMENTATION_AND_SCRIPTS.iter().any(|end| name.ends_with(end));
+        if !is_candidate || is_prose || !file.mode.is_file() || snapshot.declares(path) || is_vendored(path) {
+            continue;
+        }
+        let Some(text) = head(&root.join(path)).filter(|text| looks_like_manifest(text)) else { continue };
+        let message = if text.contains(API_VERSION) && name != "drover.lock" {
+            let other = if is_declaration(path) { ", or add a drover.yml at the source's root" } else { "" };
+            format!("has declarations but is ignored; rename it to drover.yaml or NAME.drover.yaml{other}")
+        } else if let Some(advice) = unlisted.get(path).filter(|_| name != "drover.lock") {
+            format!("looks like a manifest but is not deployed; {advice}, or add it to `exclude`")
+        } else {
+            continue;
+        };
+        notes.push(at_file(path, message));
+    }
+    for file in wanted.recipes.values().flat_map(Recipe::files) {
+        if snapshot.read(&file.path).is_some_and(|bytes| is_fleet_config(&file.path, bytes)) {
+            notes.push(at_file(&file.path, "Rancher Fleet's settings are ignored; move them to the Bundle"));
+        }
+    }
+    notes.into_iter().take(limits::DEFECTS_MAX).map(Defect::as_note).collect()
+}
+
+fn head(path: &Path) -> Option<String> {
+    let mut bytes = Vec::new();
+    File::open(path).ok()?.take(limits::MANIFEST_SNIFF_BYTES_MAX).read_to_end(&mut bytes).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+fn looks_like_manifest(text: &str) -> bool {
+    let is_flow = text.trim_start().starts_with('{');
+    ["apiVersion", "kind"].iter().all(|field| {
+        is_flow && text.contains(field)
+            || text.lines().any(|line| line.split_once(':').is_some_and(|(key, _)| key == *field))
+    })
+}

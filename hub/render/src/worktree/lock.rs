@@ -1,0 +1,199 @@
+//! Computes and writes `drover.lock` and `drover.vendor` for a working tree.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::{fs, io};
+
+use hub_core::desired::lock::{LOCK_FILE, Lock, Locked, LockedBase, Origin};
+use hub_core::desired::remote::{RemoteBase, Remotes};
+use hub_core::desired::{Wanted, wanted};
+use hub_core::source::catalog::{Cache, Catalog, parse};
+use hub_core::source::tree::{File, Mode, Snapshot, VENDOR_FOLDER, is_declaration, is_vendored};
+use proto_model::{Digest, limits};
+
+use super::{SOURCE, fetch_base, rules, tree};
+use crate::engine::helm::version_of;
+use crate::engine::input::{Files, folder_digest, join};
+use crate::renderer::Renderer;
+
+/// The result of [`lock`].
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// All pins.
+    pub lock: Lock,
+    /// One line for each pin that was added, changed, restored or removed.
+    pub changes: Vec<String>,
+    /// Whether unused pins were kept because defects may hide their use.
+    pub is_partial: bool,
+}
+
+/// Pins the remote content of the source in a folder. With `update`, existing pins are resolved again.
+///
+/// # Errors
+/// A file cannot be read or written, or a fetch fails. Nothing is written until every fetch has succeeded.
+pub fn lock(root: &Path, update: bool, renderer: &Renderer) -> Result<Outcome, String> {
+    let path = root.join(LOCK_FILE);
+    let mut snapshot = tree::paths(root).map_err(|error| error.to_string())?;
+    let before = match fs::read(&path) {
+        Ok(bytes) => Lock::read(&bytes).map_err(|(line, why)| format!("{}:{line}: {why}", path.display()))?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Lock::default(),
+        Err(error) => return Err(format!("{}: {error}", path.display())),
+    };
+    if snapshot.files.contains_key(VENDOR_FOLDER) {
+        return Err(format!("{VENDOR_FOLDER} is not a plain folder; remove it"));
+    }
+    snapshot.files.retain(|path, _| !is_vendored(path));
+    let declarations = snapshot.files.keys().filter(|path| is_declaration(path)).cloned().collect();
+    tree::read(root, &mut snapshot, declarations).map_err(|error| error.to_string())?;
+    let parsed = parse(&snapshot, SOURCE, None, &mut Cache::default());
+    let (outcome, folders) = (Outcome::default(), BTreeMap::new());
+    let mut locker = Locker { root, update, renderer, before, snapshot, outcome, folders };
+    let wanted = locker.pin_all(&parsed.catalog)?;
+    locker.outcome.is_partial =
+        wanted.remotes.is_partial || !wanted.held.is_empty() || parsed.defects.iter().any(|defect| !defect.note);
+    locker.settle_unused();
+    locker
+        .write()
+        .map_err(|error| format!("cannot write {LOCK_FILE} or {VENDOR_FOLDER} in {}: {error}", root.display()))?;
+    Ok(locker.outcome)
+}
+
+struct Locker<'a> {
+    root: &'a Path,
+    update: bool,
+    renderer: &'a Renderer,
+    before: Lock,
+    /// The tree as it will be with the pins so far.
+    snapshot: Snapshot,
+    outcome: Outcome,
+    /// The new content of folders in `drover.vendor`; empty to remove one.
+    folders: BTreeMap<String, Files>,
+}
+
+impl Locker<'_> {
+    /// Repeats until nothing is new, because a remote base can name further bases and charts.
+    fn pin_all(&mut self, catalog: &Catalog) -> Result<Wanted, String> {
+        loop {
+            let so_far = self.outcome.lock.clone();
+            self.put(LOCK_FILE.into(), so_far.write().into_bytes().into());
+            let mut wanted = wanted(catalog, &self.snapshot, rules(self.renderer));
+            if !wanted.asks.is_empty() {
+                tree::read(self.root, &mut self.snapshot, wanted.asks).map_err(|error| error.to_string())?;
+                continue;
+            }
+            add_declared_charts(catalog, &mut wanted.remotes)?;
+            if wanted.remotes.bases.len() > limits::REMOTE_BASES_MAX {
+                return Err(format!("the source has more than {} remote bases; split it", limits::REMOTE_BASES_MAX));
+            }
+            for (origin, credentials) in wanted.remotes.charts.iter().filter(|(one, _)| so_far.digest(one).is_none()) {
+                self.pin_chart(origin, credentials.as_deref())?;
+            }
+            for url in wanted.remotes.bases.iter().filter(|url| !so_far.bases.contains_key(*url)) {
+                self.pin_base(url).map_err(|why| format!("base {url} cannot be pinned: {why}"))?;
+            }
+            if self.outcome.lock == so_far {
+                return Ok(wanted);
+            }
+        }
+    }
+
+    fn put(&mut self, path: String, bytes: Arc<[u8]>) {
+        self.snapshot.files.insert(path.clone(), File { id: path, mode: Mode::Regular, bytes: Some(bytes) });
+    }
+
+    fn pin_chart(&mut self, origin: &Origin, credentials: Option<&str>) -> Result<(), String> {
+        let old = self.before.charts.iter().find(|locked| locked.origin == *origin);
+        if let Some(old) = old.filter(|_| !self.update) {
+            self.outcome.lock.charts.push(old.clone());
+            return Ok(());
+        }
+        let archive = self.renderer.charts.fetch(&self.renderer.programs, origin, credentials)?;
+        let is_other = |version: &String| version.trim_start_matches('v') != origin.version.trim_start_matches('v');
+        let (digest, resolved) = (Digest::of(&archive), version_of(&archive).filter(is_other));
+        if old.map(|old| old.digest) != Some(digest) {
+            let word = if old.is_some() { "changed" } else { "pinned" };
+            let version = resolved.as_ref().map(|version| format!(" at {version}")).unwrap_or_default();
+            self.outcome.changes.push(format!("{word} {}{version} sha256:{digest}", origin.words()));
+        }
+        self.outcome.lock.charts.push(Locked { origin: origin.clone(), digest, resolved });
+        Ok(())
+    }
+
+    fn pin_base(&mut self, url: &str) -> Result<(), String> {
+        let base = RemoteBase::parse(url)?;
+        let old = self.before.bases.get(url);
+        let kept = old.filter(|_| !self.update);
+        let stored = fetch_base::read(&self.root.join(&base.folder), None).unwrap_or_default();
+        let (files, commit) = match kept {
+            Some(kept) if kept.digest == folder_digest(&stored, "") => (stored.clone(), kept.commit.clone()),
+            _ => fetch_base::fetch(&base, kept.and_then(|kept| kept.commit.as_deref()))?,
+        };
+        let locked = LockedBase { commit, digest: folder_digest(&files, "") };
+        if kept.is_some_and(|kept| *kept != locked) {
+            return Err("its content has changed since it was pinned; run `drover lock --update` and review it".into());
+        }
+        if old != Some(&locked) || files != stored {
+            let word = old.map_or("pinned", |old| if *old == locked { "restored" } else { "changed" });
+            self.outcome.changes.push(format!("{word} base {url} {}", locked.digest));
+            self.folders.insert(base.folder.clone(), files.clone());
+        }
+        for (path, bytes) in files {
+            self.put(join(&base.folder, &path), bytes);
+        }
+        self.outcome.lock.bases.insert(url.to_owned(), locked);
+        Ok(())
+    }
+
+    /// Removes unused pins, unless a defect may hide their use: a dropped pin could come back with other content.
+    fn settle_unused(&mut self) {
+        let Outcome { lock, changes, is_partial } = &mut self.outcome;
+        let used = lock.clone();
+        for chart in self.before.charts.iter().filter(|chart| used.digest(&chart.origin).is_none()) {
+            if *is_partial {
+                lock.charts.push(chart.clone());
+            } else {
+                changes.push(format!("removed {}", chart.origin.words()));
+            }
+        }
+        for (url, locked) in self.before.bases.iter().filter(|(url, _)| !used.bases.contains_key(*url)) {
+            if *is_partial {
+                lock.bases.insert(url.clone(), locked.clone());
+            } else {
+                changes.push(format!("removed base {url}"));
+                self.folders.extend(RemoteBase::parse(url).map(|base| (base.folder, Files::new())));
+            }
+        }
+    }
+
+    fn write(&self) -> io::Result<()> {
+        for (folder, files) in &self.folders {
+            let folder = self.root.join(folder);
+            if folder.symlink_metadata().is_ok() {
+                fs::remove_dir_all(&folder)?;
+            }
+            for (path, bytes) in files {
+                let path = folder.join(path);
+                fs::create_dir_all(path.parent().unwrap_or(&folder))?;
+                fs::write(path, bytes)?;
+            }
+        }
+        if self.outcome.changes.is_empty() {
+            Ok(())
+        } else {
+            fs::write(self.root.join(LOCK_FILE), self.outcome.lock.write())
+        }
+    }
+}
+
+fn add_declared_charts(catalog: &Catalog, remotes: &mut Remotes) -> Result<(), String> {
+    for item in catalog.bundles.values() {
+        let Some(helm) = item.spec.render.as_ref().and_then(|render| render.helm.as_ref()) else { continue };
+        let invalid =
+            |(field, why)| format!("{}:{}: {why}", item.file, item.line_of(&format!("spec.render.helm.{field}")));
+        if let Some(origin) = Origin::of(helm).map_err(invalid)? {
+            remotes.add_chart(origin, helm.credentials.clone());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,94 @@
+//! Notes on references to variables that probably do not do what their author expects.
+
+use std::collections::BTreeSet;
+
+use hub_core::desired::ObjectMeta;
+use hub_core::desired::early::Listed;
+use hub_core::desired::scope::scope;
+use hub_core::source::catalog::Defect;
+use proto_model::bind::{self, Form};
+use proto_model::object::annotation;
+use serde_json::Value as Json;
+
+use super::Offline;
+
+/// Fields of built-in kinds that accept only numbers.
+const NUMBERS: [&str; 12] = [
+    "/spec/replicas",
+    "/spec/minReplicas",
+    "/spec/maxReplicas",
+    "/spec/parallelism",
+    "/spec/completions",
+    "/spec/backoffLimit",
+    "/containerPort",
+    "/hostPort",
+    "/nodePort",
+    "/port/number",
+    "/runAsUser",
+    "/fsGroup",
+];
+const OPT_IN: &str = "set `variableSyntax: flux` in the bundle to read it as Flux does";
+
+impl Offline {
+    pub(super) fn variable_notes(&self, found: &mut BTreeSet<Defect>) {
+        for (name, variants) in &self.rendered {
+            let Some(item) = self.catalog.bundles.get(name) else { continue };
+            for rendered in variants.values().filter(|rendered| !rendered.meta.binds.is_empty()) {
+                for (object, meta) in rendered.objects.iter().zip(&rendered.meta.objects) {
+                    for message in messages(&object.manifest(), meta, &rendered.meta.binds) {
+                        found.insert(
+                            item.defect("spec.variables", format!("{}: {message}", meta.identity)).shown().as_note(),
+                        );
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn messages(manifest: &Json, meta: &ObjectMeta, listed: &Listed) -> Vec<String> {
+    let (mut messages, kind) = (Vec::new(), &meta.identity.kind);
+    for used in meta.uses.iter().filter(|used| used.form == Form::Text && used.pointer.starts_with("/spec/")) {
+        let (pointer, name) = (&used.pointer, &used.name);
+        let is_port = kind.is("", "Service") && pointer.ends_with("/port");
+        if is_port || scope(kind).is_some() && NUMBERS.iter().any(|field| pointer.ends_with(field)) {
+            messages.push(format!("{pointer} needs a number and gets text; write ${{{name}|int}}"));
+        }
+    }
+    if bind::disables_substitution(manifest) {
+        messages.extend((!meta.uses.is_empty()).then(|| format!("`substitute: disabled` has no effect; {OPT_IN}")));
+    } else if annotation(manifest, bind::BIND_ANNOTATION).is_none() && kind.kind != "CustomResourceDefinition" {
+        visit(manifest, "", listed, &mut messages);
+    }
+    messages
+}
+
+fn visit(value: &Json, path: &str, listed: &Listed, messages: &mut Vec<String>) {
+    match value {
+        Json::Array(items) => {
+            items.iter().enumerate().for_each(|(at, item)| visit(item, &format!("{path}/{at}"), listed, messages))
+        }
+        Json::Object(map) => map.iter().for_each(|(key, item)| visit(item, &format!("{path}/{key}"), listed, messages)),
+        Json::String(text) => messages.extend(flux_form(text, listed).map(|message| format!("{path}: {message}"))),
+        _ => {}
+    }
+}
+
+/// Describes the first of Flux's forms in a text that is not read as Flux reads it.
+fn flux_form(text: &str, listed: &Listed) -> Option<String> {
+    let is_flux = bind::is_flux(listed);
+    text.split("${").zip(text.split("${").skip(1)).find_map(|(before, reference)| {
+        let (name, rest) = reference.split_at(reference.find(['}', '|', ':', '=', '/', '%', '#', '^', ','])?);
+        let has_default = [":=", ":-", "="].iter().any(|operator| rest.starts_with(operator)) && rest.contains('}');
+        if name == bind::CLUSTER || !listed.contains_key(name) {
+            None
+        } else if before.ends_with('$') {
+            (!is_flux).then(|| format!("$${{{name}}} is not an escape; {OPT_IN}"))
+        } else if has_default {
+            (!is_flux).then(|| format!("${{{name}}} with a default is not replaced; {OPT_IN}"))
+        } else {
+            (!rest.starts_with(['}', '|']))
+                .then(|| format!("this operation on ${{{name}}} is not supported; use a separate variable"))
+        }
+    })
+}

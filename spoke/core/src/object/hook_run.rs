@@ -1,0 +1,163 @@
+//! Helm's hook lifecycle: which hooks of a bundle run now, and in which order.
+//!
+//! Each hook of the current run is annotated with that run. A live object with another annotation is from an earlier run and is
+//! recreated, and one with the same annotation is not, so a restart of the spoke never repeats a hook.
+
+use proto_model::annotations::{HOOK_DISTANCE, Prune, Replace};
+use proto_model::hook::{CONTENT, Event, HELM_WEIGHT, Hook, RUN};
+use proto_model::{Digest, GroupKind, Identity, Wishes, assign, object};
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+use crate::object::order::{SYNC_WAVE_ANNOTATION, Stage};
+use crate::object::target::{Target, Wanted};
+
+/// One execution of a bundle's hooks. It is stored in the inventory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HookRun {
+    /// Identifies the content that the hooks run for.
+    pub content: String,
+    /// `None` for content that a spoke without hook runs deployed: its hooks stay as they are until the content changes.
+    pub event: Option<Event>,
+    /// How far the run is.
+    pub phase: Phase,
+}
+
+/// The progress of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Phase {
+    /// Post hooks are not due yet.
+    Pre,
+    /// Between pre-delete and post-delete hooks, while the bundle's objects are deleted.
+    Deleting,
+    /// The last phase.
+    Post,
+}
+
+/// The part that an object has in the current run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Role {
+    /// An ordinary object, or a hook that is applied like one.
+    #[default]
+    Ordinary,
+    /// A hook that does not run now. It is neither created, changed nor pruned.
+    Idle,
+    /// A hook of the run with this annotation.
+    Active(String),
+}
+
+impl HookRun {
+    /// The start of a run. Stages order pre and post hooks within one phase, so a separate `Pre` phase is needed only where
+    /// one object runs twice.
+    pub(crate) fn start(content: String, event: Event, manifests: &[Json]) -> Self {
+        let runs_twice = |hook: Hook<'_>| {
+            let timing = hook.timing(event);
+            matches!(hook, Hook::Helm(_)) && timing.pre && timing.post
+        };
+        let has_two_phases = event == Event::Delete || manifests.iter().filter_map(hook_of).any(runs_twice);
+        Self { content, event: Some(event), phase: if has_two_phases { Phase::Pre } else { Phase::Post } }
+    }
+
+    /// Annotates the hooks of this run.
+    pub(crate) fn annotate(&self, manifests: &mut [Json]) {
+        for manifest in manifests {
+            if let (Role::Active(run), _) = self.role(manifest) {
+                manifest["metadata"]["annotations"][RUN] = run.into();
+            }
+        }
+    }
+
+    /// Gives each hook its role and stage.
+    pub(crate) fn schedule(&self, wanted: &mut Wanted, manifests: &[Json]) {
+        let mut position = 0;
+        // Targets are ordered by kind and name, as Helm runs hooks of equal weight.
+        for (identity, target) in &mut wanted.targets {
+            let Some(manifest) = manifests.get(target.index) else { continue };
+            let (role, order) = self.role(manifest);
+            if let Some(order) = order {
+                target.order = order;
+                target.stage = Stage::of(&identity.kind, order);
+                if runs_to_completion(&identity.kind) {
+                    position += 1;
+                    target.stage = target.stage.in_sequence(position);
+                }
+            }
+            match role {
+                Role::Ordinary => {}
+                Role::Idle => target.wishes.create_only = true,
+                Role::Active(_) if may_recreate(identity, target) => {
+                    target.wishes.replace.get_or_insert(Replace::Recreate);
+                }
+                Role::Active(_) => {}
+            }
+            target.role = role;
+        }
+    }
+
+    /// The role of an object, and its order where that differs from its annotation.
+    fn role(&self, manifest: &Json) -> (Role, Option<i32>) {
+        let Some(hook) = hook_of(manifest) else { return (Role::Ordinary, None) };
+        let event = match self.event {
+            Some(Event::Delete) => Event::Delete,
+            _ if hook.is_delete_only() => return (Role::Idle, None),
+            None => return (Role::Ordinary, None),
+            Some(event) if matches!(hook, Hook::Helm(_)) => event,
+            // Other hooks run for every content. Those that stay in the cluster and do not run are simply updated.
+            Some(_) if manifest["kind"] == "Pod" || Wishes::read_live(manifest).delete_succeeded => {
+                return (Role::Active(self.content.clone()), None);
+            }
+            Some(_) => return (Role::Ordinary, None),
+        };
+        let timing = hook.timing(event);
+        let (name, offset) = match (self.phase, event) {
+            (Phase::Post, Event::Delete) if timing.post => ("post-delete", HOOK_DISTANCE),
+            (Phase::Pre, Event::Delete) if timing.pre => ("pre-delete", -HOOK_DISTANCE),
+            (_, Event::Delete) => return (Role::Idle, None),
+            (Phase::Post, _) if timing.post => ("post", HOOK_DISTANCE),
+            _ if timing.pre => ("pre", -HOOK_DISTANCE),
+            _ => return (Role::Idle, None),
+        };
+        (Role::Active(format!("{}-{name}", self.content)), Some(offset + weight(manifest)))
+    }
+}
+
+/// Namespaces and CRDs are ordinary objects even when annotated as hooks: recreating one would delete its contents.
+pub(crate) fn hook_of(manifest: &Json) -> Option<Hook<'_>> {
+    Hook::of(manifest).filter(|_| object::identity(manifest).is_ok_and(|identity| !identity.kind.is_shared()))
+}
+
+/// Identifies the content that hooks run for; `None` if there are no hooks. `digests` are those of the unbound manifests, so
+/// neither a setting nor a variable starts a run.
+pub(crate) fn content(manifests: &[Json], digests: &[Digest]) -> Option<String> {
+    manifests.iter().find_map(hook_of)?;
+    let from_hub = manifests.iter().find_map(|one| object::annotation(one.pointer("/spec/template")?, CONTENT));
+    Some(from_hub.map_or_else(
+        || {
+            let counts =
+                |one: &Json| !hook_of(one).is_some_and(Hook::is_delete_only) && !Wishes::read_live(one).create_only;
+            let counted = manifests.iter().zip(digests).filter(|(manifest, _)| counts(manifest));
+            Digest::of_parts(counted.map(|(_, digest)| &digest.0[..])).short()
+        },
+        str::to_owned,
+    ))
+}
+
+fn runs_to_completion(kind: &GroupKind) -> bool {
+    kind.is("batch", "Job") || kind.is("", "Pod")
+}
+
+/// Hooks that hold data are updated in place: volumes, kept objects, and objects with ignored fields such as generated passwords.
+fn may_recreate(identity: &Identity, target: &Target) -> bool {
+    let keeps_live_fields = !target.ignored.is_empty() && !runs_to_completion(&identity.kind);
+    let is_deletable = matches!(target.wishes.prune, Prune::Delete | Prune::First);
+    is_deletable && !keeps_live_fields && !assign::is_protected(&identity.kind)
+}
+
+/// As in Argo CD, a sync wave takes precedence over Helm's weight.
+fn weight(manifest: &Json) -> i32 {
+    let number = |name| object::annotation(manifest, name)?.trim().parse::<i32>().ok();
+    let limit = HOOK_DISTANCE / 2;
+    number(SYNC_WAVE_ANNOTATION).or_else(|| number(HELM_WEIGHT)).unwrap_or(0).clamp(-limit, limit)
+}

@@ -1,0 +1,136 @@
+//! Finds the leftover fields that make a valid manifest fail: fields of the live object that the manifest does not set and that
+//! exclude one that it does.
+//!
+//! Server-side apply keeps fields that Drover does not own, such as a port that somebody renumbered or the default `rollingUpdate`.
+//! The API server's validation message says where the conflict is, and only fields at that place are removed.
+
+use serde_json::Value as Json;
+
+use crate::object::managed_fields::{Entry, entries, is_owned_by_bundle, place_at, value_at};
+use crate::port::{Failure, FieldPath, Reason};
+
+/// Validation errors that a leftover field can cause.
+const CONFLICTS: [&str; 6] = [
+    "Duplicate value",
+    "may not be specified when",
+    "may not specify more than",
+    "may not be used when",
+    "may only be",
+    "may not have more than one",
+];
+/// Each round removes the fields that one message names, and a message may be truncated.
+const ROUNDS_MAX: u8 = 3;
+
+/// A rejected apply that is retried without its leftover fields.
+#[derive(Debug, Default)]
+pub(crate) struct Rejection {
+    /// The API server's message, until the retry has used it.
+    pub(crate) message: Option<String>,
+    rounds: u8,
+}
+
+impl Rejection {
+    /// Notes a failure. Returns whether to retry at once instead of reporting it.
+    pub(crate) fn retry(&mut self, failure: &Failure) -> bool {
+        let is_conflict =
+            failure.reason == Reason::Invalid && CONFLICTS.iter().any(|text| failure.message.contains(text));
+        self.message = is_conflict.then(|| failure.message.clone());
+        self.rounds = self.rounds.saturating_add(u8::from(is_conflict));
+        is_conflict && self.rounds <= ROUNDS_MAX
+    }
+}
+
+/// The same map in the manifest and in the live object.
+struct Place<'a> {
+    path: FieldPath,
+    wanted: &'a Json,
+    live: &'a Json,
+}
+
+/// The fields to remove, for a message such as `spec.ports[1].name: Duplicate value: "http"`.
+pub(crate) fn find(message: &str, manifest: &Json, live: &Json) -> Vec<FieldPath> {
+    let mut found = Vec::new();
+    for (field, detail) in causes(message) {
+        let segments: Vec<&str> = field.split(['.', '[']).collect();
+        let Some((last, parents)) = segments.split_last() else { continue };
+        if detail.starts_with("Duplicate value") {
+            let Some((_, list)) = parents.split_last() else { continue };
+            found.extend(places(list, manifest, live).iter().flat_map(|list| duplicates(list, last, live)));
+        } else if CONFLICTS.iter().any(|text| detail.contains(text)) {
+            let parents = if detail.contains("may not have more than one") { &segments } else { parents };
+            found.extend(places(parents, manifest, live).iter().flat_map(|parent| excluded(parent, last, detail)));
+        }
+    }
+    found.retain(|path| {
+        !is_owned_by_bundle(&live["metadata"], path) || path.last().is_some_and(|step| step.starts_with("k:"))
+    });
+    found
+}
+
+/// Each field path in a validation message, with the text up to the next one.
+fn causes(message: &str) -> Vec<(&str, &str)> {
+    let kinds = [": Duplicate value", ": Forbidden", ": Invalid value"];
+    let mut ends: Vec<usize> = kinds.iter().flat_map(|kind| message.match_indices(kind)).map(|(at, _)| at).collect();
+    ends.sort_unstable();
+    let next = ends.iter().skip(1).copied().chain([message.len()]);
+    let field = |end: usize| message[..end].rsplit(' ').next().unwrap_or_default().trim_start_matches('[');
+    ends.iter().zip(next).map(|(end, next)| (field(*end), &message[end + 2..next])).collect()
+}
+
+/// Follows a path. List positions in a message refer to the merged object, so every item that both sides have is followed.
+fn places<'a>(segments: &[&str], manifest: &'a Json, object: &'a Json) -> Vec<Place<'a>> {
+    let mut places = vec![Place { path: Vec::new(), wanted: manifest, live: object }];
+    for segment in segments {
+        let mut next = Vec::new();
+        for place in &places {
+            let steps =
+                if segment.ends_with(']') { item_steps(&place.path, object) } else { vec![format!("f:{segment}")] };
+            next.extend(steps.iter().filter_map(|step| {
+                let (wanted, live) = (value_at(place.wanted, step)?, value_at(place.live, step)?);
+                Some(Place { path: place.child(step), wanted, live })
+            }));
+        }
+        places = next;
+    }
+    places
+}
+
+impl Place<'_> {
+    fn child(&self, step: &str) -> FieldPath {
+        self.path.iter().cloned().chain([step.to_owned()]).collect()
+    }
+}
+
+/// The `k:` steps by which any manager names the items of a list.
+fn item_steps(list: &[String], object: &Json) -> Vec<String> {
+    let sets = entries(object).filter_map(Entry::fields);
+    let lists = sets.filter_map(|fields| list.iter().try_fold(fields, |fields, step| fields.get(step))?.as_object());
+    let mut steps: Vec<String> =
+        lists.flat_map(|items| items.keys()).filter(|step| step.starts_with("k:")).cloned().collect();
+    steps.sort();
+    steps.dedup();
+    steps
+}
+
+/// Live items that the manifest lacks and that share the unique `field` with one that it has.
+fn duplicates(list: &Place<'_>, field: &str, object: &Json) -> Vec<FieldPath> {
+    let is_taken =
+        |value: &Json| list.wanted.as_array().into_iter().flatten().any(|item| item.get(field) == Some(value));
+    let is_duplicate = |step: &&String| {
+        let value = value_at(list.live, step).and_then(|item| item.get(field));
+        place_at(list.wanted, step).is_none() && value.is_some_and(is_taken)
+    };
+    item_steps(&list.path, object).iter().filter(is_duplicate).map(|step| list.child(step)).collect()
+}
+
+/// Live fields beside or at the rejected `field` that the manifest lacks and the message blames.
+fn excluded(parent: &Place<'_>, field: &str, detail: &str) -> Vec<FieldPath> {
+    let is_union = detail.contains("more than");
+    let is_blamed = |name: &str, value: &Json| {
+        let excludes_field = parent.wanted.get(field).is_some() && detail.contains(&format!("`{name}`"));
+        name == field || excludes_field || is_union && value.is_object()
+    };
+    let fields = parent.live.as_object().into_iter().flatten();
+    let leftovers = fields.filter(|(name, value)| parent.wanted[name].is_null() && is_blamed(name, value));
+    leftovers.map(|(name, _)| parent.child(&format!("f:{name}"))).collect()
+}

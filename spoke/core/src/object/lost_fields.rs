@@ -1,0 +1,138 @@
+//! Which fields of a manifest are not ours any more, since somebody took them; and a manifest without them.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value as Json};
+
+use crate::object::ignore::{Path, Segment, remove};
+use crate::object::managed_fields::value_at;
+
+/// What a manifest sets and a manager's set does not have. Maps are looked into, whether or not one of their fields is
+/// left; a list of which nothing is left counts as one field.
+pub(crate) fn lacking(fields: &Json, manifest: &Json) -> BTreeSet<Path> {
+    let mut found = BTreeSet::new();
+    for (key, value) in manifest.as_object().into_iter().flatten() {
+        match key.as_str() {
+            "apiVersion" | "kind" => {}
+            "metadata" => {
+                let (below, at) = (fields.get("f:metadata"), vec![Segment::Key(key.clone())]);
+                for (key, value) in value.as_object().into_iter().flatten() {
+                    let is_of_server = ["name", "namespace", "uid", "resourceVersion"].contains(&key.as_str());
+                    if !is_of_server {
+                        look_at(below, &at, key, value, &mut found);
+                    }
+                }
+            }
+            _ => look_at(Some(fields), &Path::new(), key, value, &mut found),
+        }
+    }
+    found
+}
+
+fn look_at(fields: Option<&Json>, above: &Path, key: &str, value: &Json, found: &mut BTreeSet<Path>) {
+    let path: Path = above.iter().cloned().chain([Segment::Key(key.to_owned())]).collect();
+    match (fields.and_then(|fields| fields.get(format!("f:{key}"))), value) {
+        // A map with nothing in it is owned by nobody.
+        (_, Json::Null) => {}
+        (Some(below), _) => look_below(below, path, value, found),
+        (None, Json::Object(map)) => map.iter().for_each(|(key, value)| look_at(None, &path, key, value, found)),
+        (None, _) => drop(found.insert(path)),
+    }
+}
+
+fn look_below(fields: &Json, path: Path, value: &Json, found: &mut BTreeSet<Path>) {
+    let Some(steps) = fields.as_object() else { return };
+    let is_whole = steps.keys().all(|step| step == ".");
+    match value {
+        _ if is_whole => {}
+        Json::Object(map) => map.iter().for_each(|(key, value)| look_at(Some(fields), &path, key, value, found)),
+        Json::Array(items) => {
+            for (at, item) in items.iter().enumerate() {
+                let path: Path = path.iter().cloned().chain([Segment::Place(at)]).collect();
+                let is_it = |step: &&String| value_at(value, step).is_some_and(|found| found == item);
+                match steps.keys().find(is_it).and_then(|step| steps.get(step)) {
+                    Some(below) => look_below(below, path, item, found),
+                    None => drop(found.insert(path)),
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+/// A manifest without these fields, nor the maps of which nothing else is left: sent empty, such a map could write over
+/// what others have in it.
+pub(crate) fn without(manifest: &Json, paths: &BTreeSet<Path>) -> Json {
+    let mut rest = manifest.clone();
+    // From the last place of a list to the first, so that places stay what they are.
+    for path in paths.iter().rev() {
+        remove(&mut rest, path);
+        let mut above = path.clone();
+        while above.pop().is_some() && at(&rest, &above).and_then(Json::as_object).is_some_and(Map::is_empty) {
+            remove(&mut rest, &above);
+        }
+    }
+    rest
+}
+
+fn at<'a>(value: &'a Json, path: &Path) -> Option<&'a Json> {
+    path.iter().try_fold(value, |value, segment| match segment {
+        Segment::Key(key) => value.get(key),
+        Segment::Place(at) => value.get(at),
+    })
+}
+
+/// A field as a JSON pointer.
+pub(crate) fn pointer(path: &Path) -> String {
+    let segment = |segment: &Segment| match segment {
+        Segment::Key(key) => format!("/{}", key.replace('~', "~0").replace('/', "~1")),
+        Segment::Place(at) => format!("/{at}"),
+    };
+    path.iter().map(segment).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn lacks(fields: &Json, manifest: &Json) -> Vec<String> {
+        lacking(fields, manifest).iter().map(pointer).collect()
+    }
+
+    #[test]
+    fn a_set_covers_a_manifest_or_lacks_a_field() {
+        let fields = json!({
+            "f:metadata": {"f:labels": {"f:a": {}}},
+            "f:spec": {"f:replicas": {}, "f:selector": {}, "f:containers": {"k:{\"name\":\"a\"}": {".": {}, "f:name": {}, "f:image": {}}}},
+        });
+        let manifest = json!({"apiVersion": "v1", "kind": "X", "metadata": {"name": "n", "labels": {"a": "1"}, "annotations": {}},
+            "spec": {"replicas": 1, "selector": {"x": {"y": 1}}, "paused": null, "containers": [{"name": "a", "image": "i"}]}});
+        assert_eq!(lacks(&fields, &manifest), [""; 0]);
+        for (place, value, lost) in [
+            ("/metadata/labels", json!({"a": "1", "b/c": "2"}), "/metadata/labels/b~1c"),
+            ("/spec/replicas2", json!(1), "/spec/replicas2"),
+            ("/spec/limits", json!({"cpu": {"max": 1}}), "/spec/limits/cpu/max"),
+            ("/spec/args", json!(["a", "b"]), "/spec/args"),
+            ("/spec/containers", json!([{"name": "a", "image": "i", "tty": true}]), "/spec/containers/0/tty"),
+            ("/spec/containers", json!([{"name": "a"}, {"name": "b", "image": "i"}]), "/spec/containers/1"),
+        ] {
+            let mut more = manifest.clone();
+            let (parent, key) = place.rsplit_once('/').unwrap_or_default();
+            if let Some(map) = more.pointer_mut(parent) {
+                map[key] = value.clone();
+            }
+            assert_eq!(lacks(&fields, &more), [lost], "{value}");
+            let rest = without(&more, &lacking(&fields, &more));
+            assert_eq!(lacks(&fields, &rest), [""; 0], "{rest}");
+        }
+    }
+
+    #[test]
+    fn of_a_map_that_is_left_out_nothing_is_sent() {
+        let manifest = json!({"data": {"a": "1"}, "spec": {"selector": {"x": 1, "y": {"z": 1}}, "empty": {}, "n": 1}});
+        let rest = without(&manifest, &lacking(&json!({"f:spec": {"f:n": {}}}), &manifest));
+        assert_eq!(rest, json!({"spec": {"empty": {}, "n": 1}}));
+    }
+}

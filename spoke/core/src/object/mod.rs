@@ -1,0 +1,19 @@
+//! Stateless rules about Kubernetes objects: diffing, ordering, ownership, pruning and health.
+
+pub(crate) mod competing_manager;
+pub mod contents;
+pub mod diff;
+pub(crate) mod foreign_owner;
+pub mod health;
+pub mod hook_run;
+pub(crate) mod ignore;
+pub(crate) mod leftover_fields;
+pub(crate) mod lost_fields;
+pub(crate) mod managed_fields;
+pub(crate) mod manual_fields;
+pub mod order;
+pub mod owner;
+pub mod prune;
+pub(crate) mod scaler;
+pub(crate) mod secret;
+pub mod target;

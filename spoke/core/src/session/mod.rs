@@ -1,0 +1,4 @@
+//! The spoke's side of the sync protocol.
+
+pub mod inbox;
+pub mod unpack;
