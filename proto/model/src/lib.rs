@@ -6,6 +6,7 @@
 pub mod annotations;
 pub mod apply_order;
 pub mod assign;
+pub mod backoff;
 pub mod bind;
 pub mod delta;
 pub mod difference;

@@ -1,15 +1,18 @@
-//! Times and spans for people.
+//! Formats and parses timestamps and durations.
 
-/// A time in UTC, to the second: `2026-05-01T02:13:00Z`.
+use jiff::Timestamp;
+
+/// Duration units and their length in seconds, largest first.
+pub const UNITS: [(char, u64); 4] = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
+
+/// Formats a time in UTC, to the second: `2026-05-01T02:13:00Z`.
 #[must_use]
 pub fn utc(unix_millis: u64) -> String {
-    let secs = unix_millis / 1_000;
-    let (year, month, day) = date(secs / 86_400);
-    let second = secs % 86_400;
-    format!("{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z", second / 3_600, second / 60 % 60, second % 60)
+    let time = Timestamp::from_second((unix_millis / 1_000).cast_signed()).unwrap_or(Timestamp::MAX);
+    format!("{time:.0}")
 }
 
-/// A span in at most two units: `3d 4h`, `12m`, `5s`.
+/// Formats a duration in at most two units: `3d 4h`, `12m`, `5s`.
 #[must_use]
 pub fn span(secs: u64) -> String {
     let units = [(secs / 86_400, "d"), (secs / 3_600 % 24, "h"), (secs / 60 % 60, "m"), (secs % 60, "s")];
@@ -18,42 +21,34 @@ pub fn span(secs: u64) -> String {
     shown.map(|(_, (count, unit))| format!("{count}{unit}")).collect::<Vec<_>>().join(" ")
 }
 
-/// Reads a span as people write it: `90s`, `30m`, `2h`, `7d`, `1h30m`; in seconds.
+/// Parses a positive duration such as `90s`, `2h` or `1h30m` into seconds. Units may come in any order.
 ///
 /// # Errors
-/// It is something else.
+/// The text is malformed, zero or too large.
 pub fn parse_span(text: &str) -> Result<u64, String> {
-    let wrong = || format!("{text:?} is no span of time; write it as 30m, 2h, 1h30m or 7d");
-    let (mut total, mut digits) = (0_u64, String::new());
-    for letter in text.chars() {
-        let unit = match letter {
-            '0'..='9' => {
-                digits.push(letter);
-                continue;
-            }
-            's' => 1,
-            'm' => 60,
-            'h' => 3_600,
-            'd' => 86_400,
-            _ => return Err(wrong()),
-        };
-        let count: u64 = std::mem::take(&mut digits).parse().map_err(|_| wrong())?;
-        total = count.checked_mul(unit).and_then(|secs| total.checked_add(secs)).ok_or_else(wrong)?;
-    }
-    if !digits.is_empty() || total == 0 { Err(wrong()) } else { Ok(total) }
+    let secs = sum_terms(text).map(|(secs, _)| secs).filter(|secs| *secs > 0);
+    secs.ok_or_else(|| format!("{text:?} is not a valid duration; use a value such as 90s, 30m, 1h30m or 7d"))
 }
 
-/// Year, month and day, from days since 1970. Years begin in March here, so that the day that some
-/// years have more comes last.
-fn date(days: u64) -> (u64, u64, u64) {
-    let days = days + 719_468;
-    let (era, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let in_month = day - (153 * month + 2) / 5 + 1;
-    let (month, later) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    (era * 400 + year + later, month, in_month)
+/// Parses a duration in a declaration into seconds. Zero is allowed, and units must come largest first, each at most once.
+#[must_use]
+pub fn parse_declared_duration(text: &str) -> Option<u64> {
+    if text == "0" {
+        return Some(0);
+    }
+    let (secs, units) = sum_terms(text)?;
+    (!units.is_empty() && units.is_sorted_by(|a, b| a > b)).then_some(secs)
+}
+
+/// Returns the total in seconds, and the length of each term's unit.
+fn sum_terms(text: &str) -> Option<(u64, Vec<u64>)> {
+    let (mut total, mut units) = (0_u64, Vec::new());
+    for term in text.split_inclusive(|c: char| !c.is_ascii_digit()) {
+        let (digits, unit) = UNITS.iter().find_map(|(name, secs)| Some((term.strip_suffix(*name)?, *secs)))?;
+        total = total.checked_add(digits.parse::<u64>().ok()?.checked_mul(unit)?)?;
+        units.push(unit);
+    }
+    Some((total, units))
 }
 
 #[cfg(test)]
@@ -91,5 +86,16 @@ mod tests {
         for text in ["", "2", "h", "2x", "-1h", "0s", "1h30", "99999999999999999999d", "999999999999999999d"] {
             assert!(parse_span(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn declared_durations_allow_zero_and_require_unit_order() {
+        for (text, secs) in [("0", 0), ("0s", 0), ("1d2h3m4s", 93_784)] {
+            assert_eq!(parse_declared_duration(text), Some(secs), "{text}");
+        }
+        for text in ["", "00", "30m1h", "1h1h", "+1h", "1h 30m", "1é"] {
+            assert_eq!(parse_declared_duration(text), None, "{text}");
+        }
+        assert_eq!(parse_span("30m1h"), Ok(5_400));
     }
 }

@@ -2,8 +2,6 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Result, bail};
-
 /// Milliseconds since 1970 by the clock of this machine.
 #[must_use]
 pub fn now_unix_millis() -> u64 {
@@ -51,32 +49,8 @@ pub fn rfc3339(unix_millis: u64) -> Option<String> {
 ///
 /// # Errors
 /// The text is no such span, or it is zero.
-pub fn parse_span(text: &str) -> Result<Duration> {
-    let mut secs = 0_u64;
-    let mut digits = String::new();
-    for letter in text.chars() {
-        let unit_secs = match letter {
-            '0'..='9' => {
-                digits.push(letter);
-                continue;
-            }
-            's' => 1,
-            'm' => 60,
-            'h' => 3600,
-            'd' => 86_400,
-            _ => bail!("{text:?} is no span of time; write it as 90s, 2m, 1h30m or 1d"),
-        };
-        let number = digits.parse::<u64>().ok().and_then(|number| number.checked_mul(unit_secs));
-        let Some(sum) = number.and_then(|number| secs.checked_add(number)) else {
-            bail!("{text:?} is no span of time; write it as 90s, 2m, 1h30m or 1d");
-        };
-        secs = sum;
-        digits.clear();
-    }
-    if secs == 0 || !digits.is_empty() {
-        bail!("{text:?} is no span of time; write it as 90s, 2m, 1h30m or 1d");
-    }
-    Ok(Duration::from_secs(secs))
+pub fn parse_span(text: &str) -> Result<Duration, String> {
+    proto_model::time::parse_span(text).map(Duration::from_secs)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use proto_model::time::{UNITS, parse_declared_duration};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
@@ -107,8 +108,6 @@ pub struct Span {
     pub secs: u64,
 }
 
-const UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1)];
-
 impl Span {
     /// A span of whole minutes.
     #[must_use]
@@ -120,20 +119,7 @@ impl Span {
     /// this order.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        if text == "0" {
-            return Some(Self { secs: 0 });
-        }
-        let (mut rest, mut secs, mut units) = (text, 0u64, &UNITS[..]);
-        while !rest.is_empty() {
-            let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-            let number: u64 = rest[..digits].parse().ok()?;
-            let unit = rest[digits..].chars().next()?.to_string();
-            let at = units.iter().position(|(name, _)| *name == unit)?;
-            secs = secs.checked_add(number.checked_mul(units[at].1)?)?;
-            units = &units[at + 1..];
-            rest = &rest[digits + 1..];
-        }
-        (!text.is_empty()).then_some(Self { secs })
+        parse_declared_duration(text).map(|secs| Self { secs })
     }
 }
 
