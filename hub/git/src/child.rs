@@ -1,8 +1,7 @@
-//! The process that fetches: it is told what on stdin, answers in one line on stdout, and ends.
+//! The fetch child process: reads a request from stdin, writes one response line to stdout and exits.
 //!
-//! It ends when its parent does, however that ends: stdin closes then, and a thread waits for
-//! that. (A parent-death signal would follow the *thread* that spawned it, and threads of a
-//! runtime come and go.)
+//! It exits with its parent, because a thread waits for stdin to close. A parent-death signal would not work: it is
+//! tied to the spawning *thread*, and runtime threads come and go.
 
 use std::io::{BufRead as _, Read as _, Write as _};
 use std::process::ExitCode;
@@ -13,27 +12,26 @@ use rustix::process::{Signal, getpgrp, getpid, kill_current_process_group};
 use crate::error::FetchError;
 use crate::mirror;
 use crate::source::{Fetched, Request};
-use crate::watch;
+use crate::watchdog;
 
-/// The first argument of a program that is to be the child.
+/// The first argument that makes the program run as the fetch child.
 pub const CHILD_ARG: &str = "__git-fetch";
-/// What the answer's line begins with; other lines are no answer.
+/// Prefix of the response line. Other lines are not responses.
 pub(crate) const ANSWER: &str = "drover-git-fetch ";
 /// Prefix of a line that the parent logs as a warning.
 pub(crate) const WARNING: &str = "drover-git-warning ";
 
-/// Exit code of a child whose parent is gone.
+/// Exit code of a child whose parent has exited.
 const ORPHAN: i32 = 3;
 
-/// Fetches and gives the exit code, where this process was started to be the child; `None` in
-/// every other process. To be called first thing in `main`.
+/// Runs the fetch and returns the exit code if this process is a fetch child. Call it first in `main`.
 #[must_use]
 pub fn child_main() -> Option<ExitCode> {
-    let asked = std::env::args_os().nth(1).is_some_and(|arg| arg == CHILD_ARG);
-    asked.then(child_run)
+    let is_child = std::env::args_os().nth(1).is_some_and(|arg| arg == CHILD_ARG);
+    is_child.then(child_run)
 }
 
-/// Is the child, whatever the arguments: for test programs, which start themselves in other ways.
+/// Runs as the fetch child regardless of the arguments, for test binaries.
 #[must_use]
 pub fn child_run() -> ExitCode {
     let mut request = String::new();
@@ -42,21 +40,21 @@ pub fn child_run() -> ExitCode {
     }
     end_with_parent();
     let Ok(request) = serde_json::from_str::<Request>(&request) else { return ExitCode::FAILURE };
-    let standing = watch::begin(&request);
-    let answer = mirror::fetch(&request, &standing);
-    if say(&answer) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let partial = watchdog::begin(&request);
+    let response = mirror::fetch(&request, &partial);
+    if say(&response) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Gives an answer. Of two, the parent takes the first.
-pub(crate) fn say(answer: &Result<Fetched, FetchError>) -> bool {
-    let Ok(line) = serde_json::to_string(answer) else { return false };
+/// Writes the response. If there are two, the parent uses the first.
+pub(crate) fn say(response: &Result<Fetched, FetchError>) -> bool {
+    let Ok(line) = serde_json::to_string(response) else { return false };
     let mut out = std::io::stdout().lock();
     writeln!(out, "\n{ANSWER}{line}").and_then(|()| out.flush()).is_ok()
 }
 
 /// Sends a warning to the parent's log.
 pub(crate) fn warn(message: &str) {
-    // The message can quote the server, which must not be able to start an answer line.
+    // The message can quote the server, which must not be able to start a response line.
     let _ = writeln!(std::io::stdout().lock(), "\n{WARNING}{}", message.replace(char::is_control, " "));
 }
 
@@ -65,7 +63,7 @@ fn end_with_parent() {
         let mut rest = [0; 64];
         let mut stdin = std::io::stdin().lock();
         while matches!(stdin.read(&mut rest), Ok(1..)) {}
-        // What it started goes too, where the group is its own.
+        // Kill our own children too, if this process leads its group.
         if getpgrp() == getpid() {
             let _ = kill_current_process_group(Signal::KILL);
         }

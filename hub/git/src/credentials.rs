@@ -1,5 +1,6 @@
-//! Credentials of a source: a file with a token, or a folder as Kubernetes mounts a Secret. They
-//! are read at each fetch, in the child, so that a rotated Secret works at once; never shown.
+//! Loads a source's credentials from a token file or from a folder laid out like a mounted Kubernetes Secret.
+//!
+//! The child reads them at each fetch, so a rotated Secret takes effect immediately. Their content is never printed.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -23,14 +24,11 @@ const SSH_KEY: &[&str] = &["ssh-key", "identity", "ssh-privatekey", "sshPrivateK
 const KNOWN_HOSTS: &[&str] = &["known_hosts"];
 const CA: &[&str] = &["ca.pem", "ca.crt"];
 const CLIENT_CERTIFICATE: &[&str] = &["client.pem", "tls.crt", "tlsClientCertData"];
-/// The secrets that webhooks are signed with; read by whoever takes those.
+/// The file that holds webhook secrets. The hub's webhook receiver reads it.
 pub const WEBHOOK: &str = "webhook";
 const CLIENT_KEY: &[&str] = &["client.key", "tls.key", "tlsClientCertKey"];
 
-/// The folder of the credentials that a source names.
-///
-/// # Errors
-/// Where the name is none that a folder of credentials can have.
+/// Returns the folder of the named credentials, or an error if the name is invalid.
 pub fn credentials_folder(dir: &Path, name: &str) -> Result<PathBuf, FetchError> {
     let is_name = !name.is_empty()
         && !name.starts_with('.')
@@ -38,28 +36,25 @@ pub fn credentials_folder(dir: &Path, name: &str) -> Result<PathBuf, FetchError>
     if is_name {
         return Ok(dir.join(name));
     }
-    let why = format!("{name:?} is no name of credentials: use letters, digits, '-', '_' and '.'");
-    Err(FetchError::Credentials { path: dir.to_owned(), why })
+    let reason = format!("invalid credentials name {name:?}: use letters, digits, '-', '_' and '.'");
+    Err(FetchError::Credentials { path: dir.to_owned(), reason })
 }
 
-/// The credentials of that name, for a server that is no Git server: one of charts.
-///
-/// # Errors
-/// There are none of that name, or something is wrong with them: which file, and what to do.
+/// Loads the named credentials for a chart repository.
 pub fn access(dir: &Path, name: &str) -> Result<Access, FetchError> {
     let path = credentials_folder(dir, name)?;
     if !path.is_dir() {
-        return Err(wrong(&path, "there is no such folder: make it, with a file for each part of these credentials"));
+        return Err(wrong(&path, "no such folder: create it, with one file for each credential"));
     }
     let folder = Folder(&path);
-    // All that is wrong is said in one place, whatever they are for.
+    // Validates the folder in the same way as for Git.
     folder.load()?;
     let (login, client) = (folder.login()?, folder.client()?);
     let authorities = folder.part(CA, false)?.map(|(_, bytes)| bytes.to_vec());
     if login.is_none() && client.is_none() && authorities.is_none() {
-        let why = "it holds none of token, username and password, bearerToken, ca.pem, client.pem: a server of charts \
-                   takes nothing else";
-        return Err(wrong(&path, why));
+        let reason = "contains none of token, username and password, bearerToken, ca.pem, client.pem: chart repositories \
+             accept only these";
+        return Err(wrong(&path, reason));
     }
     let client = client.map(|(_, certificate, key)| (certificate.to_vec(), key));
     Ok(Access { name: name.to_owned(), place: path.display().to_string(), login, authorities, client })
@@ -67,19 +62,17 @@ pub fn access(dir: &Path, name: &str) -> Result<Access, FetchError> {
 
 type Secret = Zeroizing<Vec<u8>>;
 
-/// What a source proves itself with, and whom it trusts.
+/// A source's login, keys and trusted CAs.
 #[derive(Default)]
 pub(crate) struct Credentials {
-    /// Where they come from.
     pub(crate) path: PathBuf,
     pub(crate) login: Option<Login>,
-    /// A private key in a form that ssh reads.
+    /// A private key in a format that ssh reads.
     pub(crate) ssh_key: Option<Secret>,
-    /// Lines as ssh-keyscan prints them.
+    /// Output of ssh-keyscan.
     pub(crate) known_hosts: Option<Secret>,
-    /// The CAs that alone are trusted for this source.
+    /// If set, the only CAs trusted for this source.
     pub(crate) authorities: Option<Vec<Certificate>>,
-    /// A certificate and its key.
     pub(crate) identity: Option<Identity>,
 }
 
@@ -88,22 +81,22 @@ impl Credentials {
         if path.is_dir() { Folder(path).load() } else { Self::token(path) }
     }
 
-    /// A file with `TOKEN` or `USER:TOKEN` in its first line.
+    /// Loads a file whose first line is `TOKEN` or `USER:TOKEN`.
     fn token(path: &Path) -> Result<Self, FetchError> {
         let Some(bytes) = read(path, true)? else {
-            return Err(wrong(path, "there is no such file or folder"));
+            return Err(wrong(path, "no such file or folder"));
         };
         let line = line(path, &bytes)?;
         let (user, password) = line.split_once(':').unwrap_or((TOKEN_USER, &line));
         if user.is_empty() || password.is_empty() {
-            return Err(wrong(path, "its first line must be TOKEN or USER:TOKEN"));
+            return Err(wrong(path, "the first line must be TOKEN or USER:TOKEN"));
         }
         let login = Login::Basic { user: user.to_owned(), password: Zeroizing::new(password.to_owned()) };
         Ok(Self { path: path.to_owned(), login: Some(login), ..Self::default() })
     }
 }
 
-/// A folder of credentials: one file for each part.
+/// A folder with one file for each credential.
 struct Folder<'a>(&'a Path);
 
 impl Folder<'_> {
@@ -118,10 +111,10 @@ impl Folder<'_> {
         };
         let is_empty =
             found.login.is_none() && found.ssh_key.is_none() && found.authorities.is_none() && found.identity.is_none();
-        // A source that anybody may read can still have webhooks.
+        // A public source may have only a webhook secret.
         if is_empty && !self.0.join(WEBHOOK).exists() {
-            let why = "it holds none of token, username and password, bearerToken, ssh-key, ca.pem, client.pem";
-            return Err(wrong(self.0, why));
+            let reason = "contains none of token, username and password, bearerToken, ssh-key, ca.pem, client.pem";
+            return Err(wrong(self.0, reason));
         }
         Ok(found)
     }
@@ -141,10 +134,13 @@ impl Folder<'_> {
                 Some(user) => Ok(Some(Login::Basic { user, password })),
                 // Flux puts the passphrase of an ssh key here.
                 None if self.part(SSH_KEY, true)?.is_some() => Ok(None),
-                None => Err(wrong(self.0, "it has a password and no username: add it, or call the file token")),
+                None => Err(wrong(
+                    self.0,
+                    "has a password but no username: add a username file, or rename password to token",
+                )),
             },
             (None, None, Some(token)) => Ok(Some(Login::Bearer(token))),
-            _ => Err(wrong(self.0, "it has more than one of token, password and bearerToken: keep one")),
+            _ => Err(wrong(self.0, "has more than one of token, password and bearerToken: keep one")),
         }
     }
 
@@ -152,27 +148,27 @@ impl Folder<'_> {
         let Some((path, certificate, key)) = self.client()? else { return Ok(None) };
         let pair = Zeroizing::new([certificate.as_slice(), b"\n", key.as_slice()].concat());
         let identity = Identity::from_pem(&pair);
-        identity.map(Some).map_err(|_| wrong(&path, "it and its key are no certificate and private key in PEM"))
+        identity.map(Some).map_err(|_| wrong(&path, "no certificate and private key in PEM format found"))
     }
 
-    /// A certificate, by its path, and its key.
+    /// Returns the client certificate's path, the certificate and its key.
     fn client(&self) -> Result<Option<(PathBuf, Secret, Secret)>, FetchError> {
         match (self.part(CLIENT_CERTIFICATE, false)?, self.part(CLIENT_KEY, true)?) {
             (None, None) => Ok(None),
             (Some((path, certificate)), Some((_, key))) => Ok(Some((path, certificate, key))),
-            (Some((path, _)), None) => Err(wrong(&path, "a client certificate needs its key beside it, in client.key")),
-            (None, Some((path, _))) => Err(wrong(&path, "a client key needs its certificate beside it, in client.pem")),
+            (Some((path, _)), None) => Err(wrong(&path, "the client certificate has no key: add client.key")),
+            (None, Some((path, _))) => Err(wrong(&path, "the client key has no certificate: add client.pem")),
         }
     }
 
-    /// The one file that has one of these names.
+    /// Reads the file that has one of these alternative names.
     fn part(&self, names: &[&str], private: bool) -> Result<Option<(PathBuf, Secret)>, FetchError> {
         let mut found = None;
         for name in names {
             let path = self.0.join(name);
             let Some(bytes) = read(&path, private)? else { continue };
             if found.is_some() {
-                return Err(wrong(self.0, &format!("it has more than one of {}: keep one", names.join(", "))));
+                return Err(wrong(self.0, &format!("has more than one of {}: keep one", names.join(", "))));
             }
             found = Some((path, bytes));
         }
@@ -180,7 +176,7 @@ impl Folder<'_> {
     }
 }
 
-/// Reads a file, where there is one. A private one must not be readable by everyone.
+/// Reads a file if it exists. A private file must not be world-readable.
 fn read(path: &Path, private: bool) -> Result<Option<Secret>, FetchError> {
     let found = match fs::metadata(path) {
         Ok(found) => found,
@@ -188,41 +184,41 @@ fn read(path: &Path, private: bool) -> Result<Option<Secret>, FetchError> {
         Err(error) => return Err(wrong(path, &error.to_string())),
     };
     if private && found.permissions().mode() & 0o007 != 0 {
-        return Err(wrong(path, "everyone on this machine may read it: run `chmod o-rwx` on it"));
+        return Err(wrong(path, "the file is world-readable: run `chmod o-rwx` on it"));
     }
     if found.len() > limits::CREDENTIAL_BYTES_MAX as u64 {
         let max = limits::CREDENTIAL_BYTES_MAX;
-        return Err(wrong(path, &format!("it is larger than {max} bytes, too large for a credential")));
+        return Err(wrong(path, &format!("the file is too large for a credential (limit {max} bytes)")));
     }
     fs::read(path).map(|bytes| Some(Zeroizing::new(bytes))).map_err(|error| wrong(path, &error.to_string()))
 }
 
-/// The first line, as it goes into a header.
+/// Returns the first line, checked for use in an HTTP header.
 fn line(path: &Path, bytes: &[u8]) -> Result<Zeroizing<String>, FetchError> {
-    let text = std::str::from_utf8(bytes).map_err(|_| wrong(path, "it is no text"))?;
+    let text = std::str::from_utf8(bytes).map_err(|_| wrong(path, "the file is not UTF-8 text"))?;
     let line = text.lines().next().unwrap_or_default().trim();
     if line.is_empty() || line.chars().any(char::is_control) {
-        return Err(wrong(path, "its first line is empty or has control characters"));
+        return Err(wrong(path, "the first line is empty or has control characters"));
     }
     Ok(Zeroizing::new(line.to_owned()))
 }
 
-/// A private key as ssh takes it: with plain line ends, the last one too.
+/// Normalizes a private key for ssh, which requires LF line endings and a final newline.
 fn ssh_key(path: &Path, bytes: &[u8]) -> Result<Secret, FetchError> {
-    let text = std::str::from_utf8(bytes).map_err(|_| wrong(path, "it is no private key as text"))?;
+    let text = std::str::from_utf8(bytes).map_err(|_| wrong(path, "the private key is not UTF-8 text"))?;
     let text = Zeroizing::new(text.replace('\r', ""));
     let text = text.trim();
     if !text.starts_with("-----BEGIN ") || !text.contains("PRIVATE KEY-----") {
-        return Err(wrong(path, "it is no private key: it must begin with -----BEGIN … PRIVATE KEY-----"));
+        return Err(wrong(path, "no private key found: the file must begin with -----BEGIN … PRIVATE KEY-----"));
     }
-    let sealed = match ssh_key::PrivateKey::from_openssh(text) {
+    let encrypted = match ssh_key::PrivateKey::from_openssh(text) {
         Ok(key) => key.is_encrypted(),
-        // Other forms say it in their head; whether ssh can read them is ssh's to say.
+        // Other formats declare encryption in their header. ssh decides whether it can read them.
         Err(_) => text.lines().take(3).any(|line| line.contains("ENCRYPTED")),
     };
-    if sealed {
-        let why = "the key has a passphrase, which nobody could type: remove it from a copy with `ssh-keygen -p -N ''`";
-        return Err(wrong(path, why));
+    if encrypted {
+        let reason = "keys with a passphrase are not supported: remove it from a copy with `ssh-keygen -p -N ''`";
+        return Err(wrong(path, reason));
     }
     Ok(Zeroizing::new(format!("{text}\n").into_bytes()))
 }
@@ -230,13 +226,13 @@ fn ssh_key(path: &Path, bytes: &[u8]) -> Result<Secret, FetchError> {
 fn authorities(path: &Path, bytes: &[u8]) -> Result<Vec<Certificate>, FetchError> {
     let found = Certificate::from_pem_bundle(bytes).unwrap_or_default();
     if found.is_empty() {
-        return Err(wrong(path, "it holds no certificate in PEM"));
+        return Err(wrong(path, "no certificate in PEM format found"));
     }
     Ok(found)
 }
 
-pub(crate) fn wrong(path: &Path, why: &str) -> FetchError {
-    FetchError::Credentials { path: path.to_owned(), why: why.to_owned() }
+pub(crate) fn wrong(path: &Path, reason: &str) -> FetchError {
+    FetchError::Credentials { path: path.to_owned(), reason: reason.to_owned() }
 }
 
 #[cfg(test)]
@@ -258,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_holds_a_token() {
+    fn loads_a_token_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("token");
         let load = |text: &str, mode: u32| {
@@ -275,7 +271,7 @@ mod tests {
         assert!(error(Credentials::load(&dir.path().join("absent"))).contains("no such"));
     }
 
-    /// Loads a folder with these files, private and readable by all.
+    /// Loads a folder with the given private and world-readable files.
     fn folder(private: &[(&str, &str)], public: &[(&str, &str)]) -> Result<Credentials, FetchError> {
         let dir = tempfile::tempdir().unwrap();
         for (name, text) in private {
@@ -288,12 +284,12 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_holds_what_secrets_hold() {
+    fn loads_a_mounted_secret_folder() {
         assert_eq!(login(folder(&[("token", "tok")], &[])), "Basic eC1hY2Nlc3MtdG9rZW46dG9r");
         assert_eq!(login(folder(&[("token", "to:k")], &[("username", "me\n")])), "Basic bWU6dG86aw==");
         assert_eq!(login(folder(&[("password", "to:k\n")], &[("username", "me")])), "Basic bWU6dG86aw==");
         assert_eq!(login(folder(&[("bearerToken", "tok"), ("webhook", "other")], &[])), "Bearer tok");
-        for (private, word) in [
+        for (private, expected) in [
             (&[][..], "none of token"),
             (&[("password", "x")], "no username"),
             (&[("token", "x"), ("bearerToken", "x")], "more than one of token"),
@@ -305,14 +301,14 @@ mod tests {
             (&[("identity", "x")], "no private key"),
         ] {
             let error = error(folder(private, &[]));
-            assert!(error.contains(word), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
         assert!(error(folder(&[], &[("token", "x")])).contains("chmod"));
         assert!(folder(&[("webhook", "x")], &[]).is_ok_and(|found| found.login.is_none()));
     }
 
     #[test]
-    fn a_private_key_is_taken_as_ssh_wants_it() {
+    fn normalizes_private_keys_and_rejects_encrypted_ones() {
         let rsa = "-----BEGIN RSA PRIVATE KEY-----\r\nabc\r\n-----END RSA PRIVATE KEY-----";
         let found = folder(&[("ssh-privatekey", rsa), ("password", "of the key")], &[("known_hosts", "h k")]).unwrap();
         assert_eq!(
@@ -320,23 +316,23 @@ mod tests {
             rsa.replace('\r', "").as_bytes().iter().chain(b"\n").copied().collect::<Vec<_>>()
         );
         assert!(found.known_hosts.is_some() && found.login.is_none());
-        let sealed = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: x\n\nabc\n-----END RSA PRIVATE KEY-----\n";
-        assert!(error(folder(&[("identity", sealed)], &[])).contains("ssh-keygen -p"));
+        let encrypted = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: x\n\nabc\n-----END RSA PRIVATE KEY-----\n";
+        assert!(error(folder(&[("identity", encrypted)], &[])).contains("ssh-keygen -p"));
         assert!(error(folder(&[("identity", include_str!("../tests/keys/sealed"))], &[])).contains("ssh-keygen -p"));
         assert!(folder(&[("identity", include_str!("../tests/keys/signer"))], &[]).is_ok());
     }
 
     #[test]
-    fn what_a_server_of_charts_is_told() {
+    fn loads_chart_repository_credentials() {
         let dir = tempfile::tempdir().unwrap();
         let error = |name: &str| access(dir.path(), name).err().unwrap().to_string();
         let missing = error("charts");
         assert!(missing.contains("charts") && missing.contains("no such folder"), "{missing}");
         let folder = dir.path().join("charts");
         fs::create_dir(&folder).unwrap();
-        assert!(error("../charts").contains("no name of credentials"));
+        assert!(error("../charts").contains("invalid credentials name"));
         put(&folder.join("identity"), include_str!("../tests/keys/signer"), 0o600);
-        assert!(error("charts").contains("a server of charts takes nothing else"));
+        assert!(error("charts").contains("chart repositories accept only these"));
         put(&folder.join("token"), "tok", 0o644);
         assert!(error("charts").contains("chmod"));
         put(&folder.join("token"), "tok", 0o600);
@@ -346,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_credentials() {
+    fn validates_credentials_names() {
         assert_eq!(credentials_folder(Path::new("/c"), "gitea-1.x"), Ok(PathBuf::from("/c/gitea-1.x")));
         for name in ["", ".", "..", "..data", "a/b", "a b", "/etc"] {
             assert!(credentials_folder(Path::new("/c"), name).is_err(), "{name:?}");

@@ -1,4 +1,4 @@
-//! What can go wrong, for people: what, where, and what to do next. No text holds a credential.
+//! Fetch and read errors. No message contains a credential.
 
 use std::path::PathBuf;
 
@@ -7,257 +7,162 @@ use serde::{Deserialize, Serialize};
 /// A source could not be fetched.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum FetchError {
-    /// The URL or ref is not one that Drover follows.
-    #[error("{url}: {why}")]
+    /// The URL or ref is not supported.
+    #[error("{url}: {reason}")]
     Unsupported {
         /// The URL, without user and password.
         url: String,
-        /// What is wrong and what to write instead.
-        why: String,
+        reason: String,
     },
-    /// The credentials cannot be used.
-    #[error("credentials {path}: {why}", path = .path.display())]
-    Credentials {
-        /// The file or folder.
-        path: PathBuf,
-        /// What is wrong with it.
-        why: String,
-    },
-    /// There is nothing there, or no Git repository.
-    #[error("{url} is no Git repository{why}: check the path or URL, and that the credentials may read it")]
+    #[error("credentials {path}: {reason}", path = .path.display())]
+    Credentials { path: PathBuf, reason: String },
+    /// The location does not exist or is not a Git repository.
+    #[error("{url} is not a Git repository{reason}: check the path or URL, and that the credentials may read it")]
     NotARepository {
-        /// The URL.
         url: String,
-        /// More, with its punctuation; may be empty.
-        why: String,
+        /// Details with leading punctuation, or empty.
+        reason: String,
     },
-    /// The repository has no commit yet.
     #[error("{url} is empty: commit something, for example a drover.yaml")]
-    Empty {
-        /// The URL.
-        url: String,
-    },
-    /// The repository has no such ref.
+    Empty { url: String },
     #[error("{url} has no branch, tag or commit {reference:?}{}", hint(.found))]
     MissingRef {
-        /// The URL.
         url: String,
-        /// The ref that was asked for.
         reference: String,
-        /// Some branches that there are.
+        /// Some of the branches that exist.
         found: Vec<String>,
     },
-    /// The server wants other credentials, or any.
-    #[error("{url} refuses access{why}: give a token or key that may read it, in the source's credentials")]
+    /// The server rejected the credentials, or requires some.
+    #[error("{url} denied access{reason}: add a token or key with read access to the source's credentials")]
     Refused {
-        /// The URL.
         url: String,
-        /// More, with its punctuation; may be empty.
-        why: String,
+        /// Details with leading punctuation, or empty.
+        reason: String,
     },
-    /// The server is not known to be the one that was meant.
-    #[error("{url} cannot be trusted: {why}")]
-    Untrusted {
-        /// The URL.
-        url: String,
-        /// What is wrong and what to do.
-        why: String,
-    },
-    /// The server names another place. It is not asked: credentials would go there.
+    /// The server's certificate or host key could not be verified.
+    #[error("{url} cannot be trusted: {reason}")]
+    Untrusted { url: String, reason: String },
+    /// The server sent a redirect, which is not followed because it would receive the credentials.
     #[error(
-        "{url} redirects to {to}, and redirects are not followed, since the credentials would go where they lead: if \
-         that is the right place, make it the source's URL"
+        "{url} redirects to {to}; redirects are not followed because they would receive the credentials. If \
+             that location is correct, use it as the source's URL"
     )]
     Moved {
-        /// The URL.
         url: String,
-        /// Where it leads, without user and password.
+        /// The redirect target, without user and password.
         to: String,
     },
-    /// The server did not answer as a server does.
-    #[error("{url} cannot be reached: {why}")]
-    Unreachable {
-        /// The URL.
-        url: String,
-        /// What the network said.
-        why: String,
-    },
-    /// The time was up. The child has been killed, and the mirror is as it was.
-    #[error("{url} was not fetched within {secs} s: it is tried again")]
-    Deadline {
-        /// The URL.
-        url: String,
-        /// The time that it had, in seconds.
-        secs: u64,
-    },
-    /// More came than one fetch may bring. What it brought was removed.
+    /// A network or server error.
+    #[error("{url} cannot be reached: {reason}")]
+    Unreachable { url: String, reason: String },
+    /// The fetch timed out. The child was killed and the mirror is unchanged.
+    #[error("fetching {url} timed out after {secs} s; it will be retried")]
+    Deadline { url: String, secs: u64 },
+    /// The download exceeded the size limit and was discarded.
     #[error(
-        "{url} is larger than the {max} bytes that one fetch may bring: keep large files out of the repository, or \
-         put what Drover reads into a repository of its own"
+        "{url} exceeds the download limit of {max} bytes per fetch: keep large files out of the repository, \
+             or move the files that Drover reads to a separate repository"
     )]
     TooLarge {
-        /// The URL.
         url: String,
-        /// The limit, in bytes of packs.
+        /// The limit, in bytes of pack files.
         max: u64,
     },
-    /// It needs more memory than a process that fetches may have. What it brought was removed.
+    /// The child exceeded its memory limit. The download was discarded.
     #[error(
-        "{url} needs more than {max} bytes of memory to be fetched: find the file that is so large (small as it may be \
-         compressed), and put it elsewhere"
+        "fetching {url} needs more than {max} bytes of memory: look for a file that is very large when \
+             uncompressed, and remove it from the repository"
     )]
-    TooMuchMemory {
-        /// The URL.
-        url: String,
-        /// The limit, in bytes.
-        max: u64,
-    },
-    /// The server's answer makes no sense, or its objects do not.
-    #[error("{url} cannot be fetched: {why}")]
-    Failed {
-        /// The URL.
-        url: String,
-        /// What Git's protocol said.
-        why: String,
-    },
-    /// The keys that may sign cannot be used.
-    #[error("the keys that may sign: {0}")]
+    TooMuchMemory { url: String, max: u64 },
+    /// The server's response or its objects are invalid.
+    #[error("{url} cannot be fetched: {reason}")]
+    Failed { url: String, reason: String },
+    #[error("invalid signer keys: {0}")]
     Signers(String),
-    /// The head is not signed by somebody who may. It is not read.
-    #[error("{object} is not accepted: {why}")]
+    /// The head is not signed by an allowed signer, so it is not read.
+    #[error("signature verification failed for {object}: {reason}")]
     Unverified {
         /// The commit or tag.
         object: String,
-        /// What is wrong and what to do.
-        why: Distrust,
+        reason: Distrust,
     },
-    /// The mirror on this machine cannot be used.
-    #[error("the mirror in {dir}: {why}", dir = .dir.display())]
-    Mirror {
-        /// The directory.
-        dir: PathBuf,
-        /// What the system said.
-        why: String,
-    },
-    /// The child process could not be started, or died.
-    #[error("the process that fetches {url} failed: {why}")]
-    Child {
-        /// The URL.
-        url: String,
-        /// What happened.
-        why: String,
-    },
+    #[error("cannot use the Git mirror in {dir}: {reason}", dir = .dir.display())]
+    Mirror { dir: PathBuf, reason: String },
+    /// The child process could not be started, or crashed.
+    #[error("the fetch process for {url} failed: {reason}")]
+    Child { url: String, reason: String },
 }
 
-/// Why a signature is not accepted.
+/// The reason why a signature is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Distrust {
-    /// There is none.
-    #[error("it is not signed: sign it with a key that the source names (`git commit -S`)")]
+    #[error("it is not signed: sign it with one of the source's signer keys (`git commit -S`)")]
     Unsigned,
-    /// It is by somebody else; holds the fingerprint of the key.
-    #[error("it is signed with the key {0}, which is none of the source's: add its public key there, if it may sign")]
+    /// Holds the key's fingerprint.
+    #[error("it is signed with unknown key {0}: if you trust that key, add it to the source's signers")]
     UnknownKey(String),
-    /// It does not belong to what it stands on, or makes no sense.
-    #[error("its signature is not good ({0}): find out who changed it, and sign again")]
+    /// The signature is malformed or does not match the content.
+    #[error("its signature is invalid ({0}): check whether it was tampered with, then sign it again")]
     Bad(String),
-    /// The key, or the signature, is no longer valid; holds the fingerprint of the key.
-    #[error("the key {0} that signed it is not valid at that time: give its extended public key, or sign with another")]
+    /// The key or the signature has expired. Holds the key's fingerprint.
+    #[error(
+        "signing key {0} has expired or is not valid yet: update its public key in the source's signers, or sign \
+         with another key"
+    )]
     Expired(String),
-    /// The owner of the key withdrew it; holds its fingerprint.
-    #[error("the key {0} that signed it was revoked: sign with another")]
+    /// Holds the key's fingerprint.
+    #[error("signing key {0} was revoked: sign with another key")]
     Revoked(String),
-    /// A tag that was made under another name; holds that name.
-    #[error("it was signed as the tag {0:?}: sign a tag of this name")]
+    /// The tag was signed under a different name. Holds that name.
+    #[error("it was signed as tag {0:?}: create and sign a tag with the name that the source follows")]
     OtherTag(String),
-    /// Nothing here can check it.
-    #[error("its signature cannot be checked ({0}): sign with an SSH or OpenPGP key, and SHA-256 or better")]
+    /// The signature format or hash algorithm is not supported.
+    #[error("its signature is not supported ({0}): sign with an SSH or OpenPGP key and SHA-256 or stronger")]
     Unsupported(String),
 }
 
 /// A commit could not be read from the mirror.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// The mirror cannot be opened; the next fetch makes it again.
-    #[error("the mirror in {dir} cannot be read: {why}; the next fetch repairs it", dir = .dir.display())]
-    Mirror {
-        /// The directory.
-        dir: PathBuf,
-        /// What is wrong.
-        why: String,
-    },
-    /// The mirror has no such commit.
-    #[error("commit {commit} is not in the mirror: it has to be fetched first")]
-    NoCommit {
-        /// The id that was asked for.
-        commit: String,
-    },
-    /// A repository of this machine has no such ref.
-    #[error("{dir} has no commit that {reference:?} names: give a branch, a tag or a commit id that `git log` shows there", dir = .dir.display())]
-    NoRef {
-        /// The repository.
-        dir: PathBuf,
-        /// What was asked for.
-        reference: String,
-    },
-    /// The commit has no such folder.
+    /// The mirror cannot be opened. The next fetch recreates it.
+    #[error("the mirror in {dir} cannot be read: {reason}; the next fetch repairs it", dir = .dir.display())]
+    Mirror { dir: PathBuf, reason: String },
+    #[error("commit {commit} is not in the Git mirror: it must be fetched first")]
+    NoCommit { commit: String },
+    /// A local repository has no such ref.
+    #[error("{dir} has no commit {reference:?}: use a branch, a tag or a commit id that `git log` shows there", dir = .dir.display())]
+    NoRef { dir: PathBuf, reference: String },
     #[error("commit {commit} has no folder {path:?}: check the source's path")]
-    NoFolder {
-        /// The commit.
-        commit: String,
-        /// The folder.
-        path: String,
-    },
-    /// More paths than a source may have.
+    NoFolder { commit: String, path: String },
     #[error("commit {commit} has more than {max} paths below {path:?}: choose a narrower path for the source")]
-    TooManyPaths {
-        /// The commit.
-        commit: String,
-        /// The folder.
-        path: String,
-        /// The limit.
-        max: usize,
-    },
-    /// Its trees, or it itself, are larger than any that people make.
-    #[error("commit {commit} is not read: {why}; keep it smaller")]
+    TooManyPaths { commit: String, path: String, max: usize },
+    /// The commit or one of its trees exceeds the size limit.
+    #[error("commit {commit} is too large to read: {reason}")]
     TooLarge {
-        /// The commit.
         commit: String,
-        /// What is too large, and the limit.
-        why: String,
+        /// The oversized object and the limit.
+        reason: String,
     },
-    /// Whether one commit descends from the other lies beyond the history that was fetched.
+    /// The fetched history is too short to tell whether one commit descends from the other.
     #[error(
-        "whether {new} descends from {old} is not known: it lies further back than what is looked at, up to {max} \
-         commits and what one fetch may cost"
+        "cannot tell whether {new} descends from {old}: the history search stops at {max} commits, or at the \
+             limits of one fetch"
     )]
-    HistoryTooLong {
-        /// The older commit.
-        old: String,
-        /// The newer commit.
-        new: String,
-        /// The limit.
-        max: usize,
-    },
-    /// An object is missing or damaged.
-    #[error("commit {commit} cannot be read: {why}; remove the mirror's directory to have it fetched anew")]
-    Damaged {
-        /// The commit.
-        commit: String,
-        /// What is wrong.
-        why: String,
-    },
+    HistoryTooLong { old: String, new: String, max: usize },
+    /// An object is missing or corrupt.
+    #[error("commit {commit} cannot be read: {reason}; remove the mirror's directory to fetch it again")]
+    Damaged { commit: String, reason: String },
 }
 
 fn hint(found: &[String]) -> String {
     if found.is_empty() {
         return ": check the source's ref (a commit id must be complete)".to_owned();
     }
-    format!(": there are {}", found.join(", "))
+    format!(": existing branches include {}", found.join(", "))
 }
 
-/// The causes of an error of gix in one line, shortened, without control characters. Of many, the
-/// first says what was done and the last ones why it failed.
+/// Formats a gix error as one short line. A long chain keeps its first cause (the operation) and its last ones (the
+/// root cause).
 pub(crate) fn explain(error: &gix::Error) -> String {
     let mut parts = causes(error);
     if parts.len() > CAUSES_MAX {
@@ -266,10 +171,10 @@ pub(crate) fn explain(error: &gix::Error) -> String {
     parts.join(": ")
 }
 
-/// Causes that are shown.
+/// Maximum number of causes in a message.
 const CAUSES_MAX: usize = 4;
 
-/// All causes of an error of gix, outermost first.
+/// Returns all causes of a gix error, outermost first and without control characters.
 pub(crate) fn causes(error: &gix::Error) -> Vec<String> {
     let mut parts: Vec<String> = Vec::new();
     for cause in error.iter_errors() {

@@ -1,4 +1,4 @@
-//! Questions about commits: whether one descends from another, who wrote one and when.
+//! Commit metadata, ancestry checks and ref resolution.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -12,17 +12,14 @@ use tokio::task::spawn_blocking;
 use crate::error::{ReadError, explain};
 use crate::mirror;
 
-/// What is shown of a commit's author and subject, in characters.
+/// Maximum length of a commit's author and subject.
 const TEXT_CHARS_MAX: usize = 200;
 
-/// What is told of a commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommitInfo {
-    /// The author's name.
     pub author: String,
-    /// When it was committed, in seconds since 1970.
+    /// Commit time, in Unix seconds.
     pub time: i64,
-    /// The first line of its message.
     pub subject: String,
 }
 
@@ -31,15 +28,15 @@ pub struct CommitInfo {
 pub(crate) enum Descent {
     Yes,
     No,
-    /// The history that was fetched ends before it shows.
+    /// The fetched history is too short to tell.
     Unknown,
 }
 
-/// Whether `new` is `old` or descends from it: if not, the source was rewound. The answer comes
-/// from what [`crate::fetch`] brought, which reaches back to `old` if it was the accepted head.
+/// Whether `new` is `old` or descends from it. If not, the source was force-pushed. [`crate::fetch`] fetches history
+/// back to `old` if that is the accepted head.
 ///
 /// # Errors
-/// [`ReadError::HistoryTooLong`] where the answer lies beyond [`limits::HISTORY_COMMITS_MAX`].
+/// [`ReadError::HistoryTooLong`] if the search exceeds [`limits::HISTORY_COMMITS_MAX`].
 pub async fn is_descendant(dir: &Path, old: &str, new: &str) -> Result<bool, ReadError> {
     let (dir, old, new) = (dir.to_owned(), old.to_owned(), new.to_owned());
     let too_long = ReadError::HistoryTooLong { old: old.clone(), new: new.clone(), max: limits::HISTORY_COMMITS_MAX };
@@ -57,10 +54,7 @@ pub async fn is_descendant(dir: &Path, old: &str, new: &str) -> Result<bool, Rea
     .await
 }
 
-/// Who wrote a commit, when, and its subject.
-///
-/// # Errors
-/// Where it is not in the mirror, or damaged.
+/// Reads a commit's author, time and subject from the mirror.
 pub async fn commit_info(dir: &Path, commit: &str) -> Result<CommitInfo, ReadError> {
     let commit = commit.to_owned();
     on_mirror(dir.to_owned(), move |repository| {
@@ -76,11 +70,7 @@ pub async fn commit_info(dir: &Path, commit: &str) -> Result<CommitInfo, ReadErr
     .await
 }
 
-/// The full id of the commit that `reference` names in a repository of this machine: a branch, a
-/// tag, `HEAD~2`, `origin/main`, a commit id or the beginning of one.
-///
-/// # Errors
-/// Where there is no repository, or it has no such commit.
+/// Resolves a branch, tag, revision such as `HEAD~2`, or abbreviated id in a local repository to a full commit id.
 pub async fn resolve(dir: &Path, reference: &str) -> Result<String, ReadError> {
     let missing = ReadError::NoRef { dir: dir.to_owned(), reference: reference.to_owned() };
     let reference = reference.to_owned();
@@ -92,7 +82,7 @@ pub async fn resolve(dir: &Path, reference: &str) -> Result<String, ReadError> {
     .await
 }
 
-/// Looks for `old` among the ancestors of `new`, newest first: usually it is the first parent.
+/// Searches for `old` among the ancestors of `new`, newest first, because it is usually the first parent.
 pub(crate) fn descent(repository: &gix::Repository, old: ObjectId, new: ObjectId) -> gix::Result<Descent> {
     if old == new {
         return Ok(Descent::Yes);
@@ -100,33 +90,34 @@ pub(crate) fn descent(repository: &gix::Repository, old: ObjectId, new: ObjectId
     let shallow: HashSet<ObjectId> =
         repository.shallow_commits()?.map(|ids| ids.iter().copied().collect()).unwrap_or_default();
     let order = Sorting::ByCommitTime(CommitTimeOrder::NewestFirst);
-    let mut cut = false;
+    let mut is_truncated = false;
     for (count, commit) in repository.rev_walk([new]).sorting(order).all()?.enumerate() {
         let id = commit?.id;
         if id == old {
             return Ok(Descent::Yes);
         }
-        cut |= shallow.contains(&id);
+        is_truncated |= shallow.contains(&id);
         if count >= limits::HISTORY_COMMITS_MAX {
             return Ok(Descent::Unknown);
         }
     }
-    Ok(if cut { Descent::Unknown } else { Descent::No })
+    Ok(if is_truncated { Descent::Unknown } else { Descent::No })
 }
 
-/// Runs `work` with the mirror on a thread that may block.
+/// Opens the mirror and runs `work` on the blocking pool.
 pub(crate) async fn on_mirror<T: Send + 'static>(
     dir: std::path::PathBuf,
     work: impl FnOnce(&gix::Repository) -> Result<T, ReadError> + Send + 'static,
 ) -> Result<T, ReadError> {
     let at = dir.clone();
     let done = spawn_blocking(move || {
-        let mut repository = mirror::open_any(&dir).map_err(|error| ReadError::Mirror { dir, why: explain(&error) })?;
-        // Commits and trees are looked at twice.
+        let mut repository =
+            mirror::open_any(&dir).map_err(|error| ReadError::Mirror { dir, reason: explain(&error) })?;
+        // Commits and trees are read twice.
         repository.object_cache_size_if_unset(4 * 1024 * 1024);
         work(&repository)
     });
-    done.await.unwrap_or_else(|error| Err(ReadError::Mirror { dir: at, why: error.to_string() }))
+    done.await.unwrap_or_else(|error| Err(ReadError::Mirror { dir: at, reason: error.to_string() }))
 }
 
 pub(crate) fn parse(commit: &str) -> Result<ObjectId, ReadError> {
@@ -134,7 +125,7 @@ pub(crate) fn parse(commit: &str) -> Result<ObjectId, ReadError> {
 }
 
 pub(crate) fn damaged(commit: &str, error: &gix::Error) -> ReadError {
-    ReadError::Damaged { commit: commit.to_owned(), why: explain(error) }
+    ReadError::Damaged { commit: commit.to_owned(), reason: explain(error) }
 }
 
 fn shortened(text: &str) -> String {

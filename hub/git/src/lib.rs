@@ -1,8 +1,9 @@
-//! Git for the hub: fetch into a mirror, read a commit as a value, and know when to look again.
+//! Git for the hub: fetches into a mirror, reads commits as values and schedules polls.
 //!
-//! Foreign servers and packs are met in a child process of the same program, which has a deadline,
-//! an environment of its own, access to little more than the mirror, and no way to outlive its
-//! parent. There credentials are read and signatures checked. For that, `main` begins with
+//! Servers and pack files are untrusted, so each fetch runs in a child process of the same binary. The child has a
+//! timeout, size and memory limits, a clean environment and access to little more than the mirror. It follows no
+//! redirects and cannot outlive its parent. It also loads the credentials and verifies signatures. To support this,
+//! `main` starts with:
 //!
 //! ```no_run
 //! fn main() -> std::process::ExitCode {
@@ -14,11 +15,10 @@
 //! }
 //! ```
 //!
-//! What is read afterwards comes from the mirror, a bare repository below the hub's directory.
-//! Nothing is checked out, and no Git configuration of the user or the system is read.
+//! Reads use the mirror, a bare repository in the hub's directory. Nothing is checked out, and user and system Git
+//! configuration is ignored.
 
 mod child;
-mod confine;
 mod copy;
 mod credentials;
 mod error;
@@ -28,12 +28,13 @@ mod local;
 mod mirror;
 mod read;
 mod remote;
+mod sandbox;
 mod schedule;
 mod source;
 mod ssh;
 mod transport;
 mod verify;
-mod watch;
+mod watchdog;
 
 pub use child::{CHILD_ARG, child_main, child_run};
 pub use credentials::{WEBHOOK, access, credentials_folder};

@@ -1,14 +1,14 @@
-//! Local sources: their ref is read where it lies, without a process.
+//! Detects an unchanged local source without starting a child process.
 
 use std::path::Path;
 
 use crate::mirror;
 use crate::source::Reference;
 
-/// The commit that a local source's ref names, where it is the mirror's head already. `None` also
-/// where anything is in the way: the child finds out what, and says it.
+/// Returns the commit that the ref points to, if it is already the mirror's head. Any error yields `None`, so that the
+/// child runs and reports it.
 pub(crate) fn unchanged(repository: &Path, reference: &Reference, dir: &Path) -> Option<String> {
-    let held = mirror::held(&mirror::open(dir).ok()?)?;
+    let mirrored = mirror::held(&mirror::open(dir).ok()?)?;
     let head = match reference {
         Reference::Commit(id) => *id,
         Reference::Names(names) => {
@@ -17,5 +17,5 @@ pub(crate) fn unchanged(repository: &Path, reference: &Reference, dir: &Path) ->
             found?.peel_to_commit().ok()?.id
         }
     };
-    (head == held).then(|| held.to_string())
+    (head == mirrored).then(|| mirrored.to_string())
 }

@@ -1,8 +1,8 @@
-//! The mirror: a bare repository with what was fetched, and refs of ours.
+//! Maintains the mirror: a bare repository with the fetched objects and Drover's own refs.
 //!
-//! Only the child writes it, one child at a time. What a killed child left is put right by the
-//! next one. Every fetch adds a pack and none is ever removed: a mirror that has too many, or is too
-//! large, is fetched anew beside the old one and takes its place, with the head that was accepted.
+//! Only the fetch child writes to it, one child at a time, and each cleans up after a killed predecessor. Every fetch
+//! adds a pack and none is removed. A mirror with too many packs or bytes is therefore replaced by a fresh clone, which
+//! keeps the accepted head.
 
 use std::fs;
 use std::io;
@@ -20,22 +20,22 @@ use crate::history::{Descent, descent};
 use crate::remote::{Remote, Target};
 use crate::source::{Fetched, Limits, Location, Reference, Request, Source};
 use crate::verify::{self, Keys};
-use crate::watch::Standing;
-use crate::{child, confine, copy};
+use crate::watchdog::Standing;
+use crate::{child, copy, sandbox};
 
 const NAME: &str = "mirror.git";
-/// One that is being fetched, to take the place of the other.
+/// The replacement mirror while it is being fetched.
 const FRESH: &str = "fresh.git";
-/// One whose place was taken.
+/// The replaced mirror, until it is deleted.
 const OLD: &str = "old.git";
-/// What was fetched last.
+/// The most recently fetched head.
 const HEAD: &str = "refs/drover/head";
-/// The accepted head, where it had to be fetched for itself.
+/// The accepted head, if it had to be fetched separately.
 const ACCEPTED: &str = "refs/drover/accepted";
-/// A head and an accepted one of which looking for how they are related cost too much.
+/// Marker file naming the head and accepted commit whose ancestry search exceeded the limits.
 const UNKNOWN: &str = "unknown";
-/// How far back a new head of a server is fetched at first, in commits: an ordinary push or merge. Not
-/// as far as what is there already: a server that never had that, or forgot it, would send all it has.
+/// Initial fetch depth for a new remote head, enough for an ordinary push or merge. Fetching back to the previous head
+/// instead would download everything from a server that no longer has that commit.
 const NEW_HEAD_COMMITS: NonZeroU32 = NonZeroU32::MIN.saturating_add(2);
 /// Depths at which the accepted head is searched for, in commits. They count from the head because Azure DevOps does
 /// not support relative depths.
@@ -48,7 +48,7 @@ pub(crate) fn open(dir: &Path) -> gix::Result<gix::Repository> {
     open_at(&dir.join(NAME))
 }
 
-/// Opens the mirror in a source's directory, or the repository that the directory is itself.
+/// Opens the mirror in a source's directory, or the directory itself if it is a repository.
 pub(crate) fn open_any(dir: &Path) -> gix::Result<gix::Repository> {
     if dir.join(NAME).is_dir() { open(dir) } else { gix::open_opts(dir, trusted()) }
 }
@@ -57,27 +57,27 @@ fn open_at(git: &Path) -> gix::Result<gix::Repository> {
     gix::open_opts(git, trusted().open_path_as_is(true))
 }
 
-/// It is ours, whoever the files belong to; no other configuration is read. What is in it is a
-/// stranger's: small as it lies there, it could unpack to anything.
+/// Trusts the mirror regardless of file ownership and ignores other configuration. Its objects are untrusted and could
+/// decompress to any size, so allocations are limited.
 fn trusted() -> gix::open::Options {
     let limit = format!("gitoxide.objects.allocLimit={}", limits::UNPACK_BYTES_MAX);
     gix::open::Options::isolated().with(gix::sec::Trust::Full).config_overrides([limit])
 }
 
-/// The commit that was fetched last, where it and its tree are there.
+/// The most recently fetched commit, if it and its tree are present.
 pub(crate) fn held(repository: &gix::Repository) -> Option<ObjectId> {
     let commit = repository.try_find_reference(HEAD).ok()??.peel_to_commit().ok()?;
     let tree = commit.tree_id().ok()?;
     repository.has_object(tree).then_some(commit.id)
 }
 
-/// What the ref that was fetched last names: a commit, or a tag.
+/// The commit or tag object that the most recently fetched ref points to.
 fn named(repository: &gix::Repository) -> Option<ObjectId> {
     repository.try_find_reference(HEAD).ok()??.target().try_id().map(ToOwned::to_owned)
 }
 
 /// Fetches a source into its mirror. Runs in the child.
-pub(crate) fn fetch(request: &Request, standing: &Standing) -> Result<Fetched, FetchError> {
+pub(crate) fn fetch(request: &Request, partial: &Standing) -> Result<Fetched, FetchError> {
     let source = &request.source;
     let location = Location::parse(&source.url)?;
     let reference = Reference::parse(&location.url(), &source.reference)?;
@@ -89,20 +89,20 @@ pub(crate) fn fetch(request: &Request, standing: &Standing) -> Result<Fetched, F
     {
         return Err(FetchError::NotARepository {
             url: location.url(),
-            why: " (there is no such directory)".to_owned(),
+            reason: " (there is no such directory)".to_owned(),
         });
     }
     let git = recovered(&source.dir)?;
-    // From here on foreign bytes are read.
-    confine::to(&source.dir, &location, request.private.as_deref());
-    let visit = Visit { source, reference, remote, keys };
-    let (fetched, target) = visit.fetch(&git, &request.limits)?;
-    standing.set(&fetched);
-    visit.relate(&git, &target, &fetched.commit)?;
+    // Untrusted data is parsed from here on.
+    sandbox::to(&source.dir, &location, request.private.as_deref());
+    let job = Visit { source, reference, remote, keys };
+    let (fetched, target) = job.fetch(&git, &request.limits)?;
+    partial.set(&fetched);
+    job.relate(&git, &target, &fetched.commit)?;
     Ok(fetched)
 }
 
-/// One visit to a source.
+/// One fetch of a source.
 struct Visit<'a> {
     source: &'a Source,
     reference: Reference,
@@ -111,7 +111,7 @@ struct Visit<'a> {
 }
 
 impl Visit<'_> {
-    /// Brings the mirror up to date, or another in its place.
+    /// Updates the mirror, or replaces it if it has grown too large.
     fn fetch(&self, git: &Path, limits: &Limits) -> Result<(Fetched, Target), FetchError> {
         let mut repository = self.open_or_make(git)?;
         let before = held(&repository);
@@ -127,9 +127,9 @@ impl Visit<'_> {
         }
         if held(&repository).is_none() || named(&repository) != Some(target.id) {
             let shallow = match self.remote.location {
-                // It is whole anyway.
+                // A local source is always fetched with full history.
                 Location::Local(_) => Shallow::NoChange,
-                // Of a server's, the newest commit is enough until somebody asks what it descends from.
+                // The newest commit is enough until an ancestry check needs more.
                 _ if before.is_none() => Shallow::DepthAtRemote(NonZeroU32::MIN),
                 _ if repository.is_shallow().unwrap_or(true) => Shallow::DepthAtRemote(NEW_HEAD_COMMITS),
                 _ => Shallow::NoChange,
@@ -186,7 +186,7 @@ impl Visit<'_> {
             .map_err(|error| unusable(git, &format!("cannot copy commit {accepted}: {}", explain(&error))))
     }
 
-    /// Brings what it takes to tell how the head and the accepted one are related.
+    /// Fetches enough history to tell whether the head descends from the accepted commit.
     fn relate(&self, git: &Path, target: &Target, commit: &str) -> Result<(), FetchError> {
         let (Some(accepted), Ok(id)) = (self.accepted(), ObjectId::from_hex(commit.as_bytes())) else { return Ok(()) };
         if is_left_unknown(self.source, commit) {
@@ -203,20 +203,20 @@ impl Visit<'_> {
         ObjectId::from_hex(self.source.accepted.as_ref()?.as_bytes()).ok()
     }
 
-    /// The head after a fetch, with everything that it needs.
+    /// Returns the fetched head, after checking that it is complete.
     fn head(&self, git: &Path) -> Result<ObjectId, FetchError> {
         let repository = open_at(git).map_err(|error| unusable(git, &explain(&error)))?;
         held(&repository).ok_or_else(|| FetchError::Failed {
             url: self.remote.location.url(),
-            why: "what the ref names is no commit, or not whole".to_owned(),
+            reason: "the ref does not point to a complete commit".to_owned(),
         })
     }
 
-    /// Fetches history until it shows whether `commit` descends from `accepted`. Where it does not
-    /// within the limit, that stays unknown, which counts as no.
+    /// Deepens the history until it shows whether `commit` descends from `accepted`. Returns false if that is still
+    /// unknown at the limit, which callers treat as a force-push.
     fn deepen(&self, git: &Path, target: &Target, accepted: ObjectId, commit: ObjectId) -> Result<bool, FetchError> {
         for depth in SEARCH_DEPTHS.into_iter().map(NonZeroU32::new).chain([None]) {
-            // Opened anew: where history is cut has changed.
+            // Reopened because the shallow boundary has changed.
             let repository = self.open(git)?;
             let found = descent(&repository, accepted, commit).map_err(|error| unusable(git, &explain(&error)))?;
             match depth.filter(|_| found == Descent::Unknown && repository.is_shallow().unwrap_or(true)) {
@@ -227,9 +227,9 @@ impl Visit<'_> {
         Ok(false)
     }
 
-    /// Brings the accepted head where it is missing: after a rewind, into a new mirror, what
-    /// clusters run must still be readable. A server may have forgotten it, or give no commits by
-    /// id: whoever reads it is told then.
+    /// Fetches the accepted commit if it is missing, as in a new mirror after a force-push: the commit that clusters
+    /// run must stay readable. If the server no longer has it or does not serve commits by id, a later read reports
+    /// that.
     fn bring(&self, git: &Path, accepted: ObjectId) -> Result<(), FetchError> {
         let repository = self.open(git)?;
         if !repository.has_object(accepted) {
@@ -243,23 +243,23 @@ impl Visit<'_> {
         Ok(())
     }
 
-    /// Opens a mirror to fetch into it.
+    /// Opens a mirror for fetching.
     fn open(&self, git: &Path) -> Result<gix::Repository, FetchError> {
         let options = trusted().open_path_as_is(true).config_overrides(self.remote.settings());
         gix::open_opts(git, options).map_err(|error| unusable(git, &explain(&error)))
     }
 
     fn open_or_make(&self, git: &Path) -> Result<gix::Repository, FetchError> {
-        let wrong = |error: io::Error| unusable(git, &error.to_string());
+        let io_error = |error: io::Error| unusable(git, &error.to_string());
         if git.exists() {
-            put_right(git).map_err(wrong)?;
+            put_right(git).map_err(io_error)?;
             if let Ok(repository) = self.open(git) {
                 return Ok(repository);
             }
-            // Not ours, or half made: all of it can be fetched again.
+            // Foreign or half-created. Everything in it can be fetched again.
             remove(git)?;
         }
-        fs::create_dir_all(git).map_err(wrong)?;
+        fs::create_dir_all(git).map_err(io_error)?;
         let options = gix::open::Options::isolated();
         gix::ThreadSafeRepository::init_opts(git, gix::create::Kind::Bare, gix::create::Options::default(), options)
             .map_err(|error| unusable(git, &explain(&error)))?;
@@ -267,34 +267,34 @@ impl Visit<'_> {
     }
 }
 
-/// Whether the head is signed by somebody who may: the commit, or the tag that was fetched.
+/// Verifies the signature of the fetched commit or tag.
 fn verify(git: &Path, target: &Target, keys: &Keys) -> Result<(), FetchError> {
     let repository = open_at(git).map_err(|error| unusable(git, &explain(&error)))?;
-    let id = named(&repository).ok_or_else(|| unusable(git, "its head names no object"))?;
+    let id = named(&repository).ok_or_else(|| unusable(git, "its head points to no object"))?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs());
     verify::head(&repository, id, &target.spec, keys, i64::try_from(now).unwrap_or(i64::MAX))
 }
 
-/// Notes that it cost too much to look for how a head and the accepted one are related.
+/// Records that the ancestry search for this head exceeded the limits.
 pub(crate) fn leave_unknown(source: &Source, commit: &str) {
-    // Without it, it is only looked for again.
+    // If the write fails, the search is merely repeated.
     let _ = fs::write(source.dir.join(UNKNOWN), pair(source, commit));
 }
 
-/// Whether that was noted a short while ago.
+/// Whether [`mark_ancestry_unknown`] recorded this head recently.
 fn is_left_unknown(source: &Source, commit: &str) -> bool {
     let path = source.dir.join(UNKNOWN);
     let age = fs::metadata(&path).and_then(|found| found.modified()).map(|at| at.elapsed().unwrap_or_default());
     age.is_ok_and(|age| age.as_secs() < limits::HISTORY_RETRY_SECS)
-        && fs::read_to_string(&path).is_ok_and(|noted| noted == pair(source, commit))
+        && fs::read_to_string(&path).is_ok_and(|recorded| recorded == pair(source, commit))
 }
 
 fn pair(source: &Source, commit: &str) -> String {
     format!("{} {commit}", source.accepted.as_deref().unwrap_or_default())
 }
 
-/// Where the mirror of a source lies, after what a killed child left was put right: one that was
-/// on its way out comes back where none had taken its place.
+/// Cleans up after an interrupted replacement and returns the mirror's path. The old mirror is restored if the new one
+/// was not moved into place.
 fn recovered(dir: &Path) -> Result<PathBuf, FetchError> {
     let (git, old) = (dir.join(NAME), dir.join(OLD));
     if !git.exists() && old.exists() {
@@ -312,7 +312,7 @@ fn remove(path: &Path) -> Result<(), FetchError> {
     }
 }
 
-/// Packs of a mirror, and bytes of all that lies beside them.
+/// Returns the number of packs and the total size of the pack directory.
 fn size(git: &Path) -> (usize, u64) {
     let files = files(&git.join("objects/pack")).unwrap_or_default();
     let packs = files.iter().filter(|path| path.extension().is_some_and(|e| e == "pack")).count();
@@ -320,28 +320,28 @@ fn size(git: &Path) -> (usize, u64) {
     (packs, bytes)
 }
 
-/// Bytes of packs in a source's directory, finished or not.
+/// Total size of the packs in a source's directory, including incomplete ones.
 pub(crate) fn bytes(dir: &Path) -> u64 {
     [NAME, FRESH].iter().map(|name| size(&dir.join(name)).1).sum()
 }
 
-/// Removes what was not finished, after a fetch that was given up.
+/// Removes the leftovers of an aborted fetch.
 pub(crate) fn clear(dir: &Path) {
     let _ = put_right(&dir.join(NAME));
     let _ = remove(&dir.join(FRESH));
 }
 
-/// Removes what a killed child left: locks, which would hold up every later one, unfinished packs,
-/// and marks that keep packs apart.
+/// Removes what a killed child left behind: lock files, which would block later fetches, incomplete packs and `.keep`
+/// files.
 fn put_right(mirror: &Path) -> io::Result<()> {
     for dir in [mirror.to_owned(), mirror.join("refs/drover"), mirror.join("objects/pack")] {
         for path in files(&dir)? {
             let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-            let left = name.ends_with(".lock")
+            let is_leftover = name.ends_with(".lock")
                 || name.ends_with(".keep")
                 || name.starts_with(".tmp")
                 || name.starts_with("tmp_");
-            if left && path.is_file() {
+            if is_leftover && path.is_file() {
                 fs::remove_file(&path)?;
             }
         }
@@ -357,6 +357,6 @@ fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     }
 }
 
-fn unusable(dir: &Path, why: &str) -> FetchError {
-    FetchError::Mirror { dir: dir.to_owned(), why: why.to_owned() }
+fn unusable(dir: &Path, reason: &str) -> FetchError {
+    FetchError::Mirror { dir: dir.to_owned(), reason: reason.to_owned() }
 }

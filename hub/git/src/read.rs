@@ -1,4 +1,4 @@
-//! A commit's tree as a value.
+//! Reads a commit's tree and file contents into a snapshot, without a checkout.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
@@ -13,28 +13,23 @@ use proto_model::limits;
 use crate::error::ReadError;
 use crate::history::{damaged, on_mirror, parse};
 
-/// A snapshot, and what of the tree could not go into it.
+/// A snapshot and the defects found while reading it.
 #[derive(Debug, Clone, Default)]
 pub struct Tree {
-    /// The tree.
     pub snapshot: Snapshot,
-    /// Paths that are no text or no path, and files that are too large; at most
-    /// [`limits::DEFECTS_MAX`] of them.
+    /// Invalid paths and oversized files, at most [`limits::DEFECTS_MAX`].
     pub defects: Vec<Defect>,
 }
 
-/// Reads the tree of a commit below the folder `path` (empty for all of it): every path with its
-/// Git id and mode, and the content of the files that `want` names. `want` sees the path relative
-/// to the folder, with `/`, and the entry without content. A declaration that is larger than
-/// [`limits::DECLARATION_BYTES_MAX`], or with which they come to more than
-/// [`limits::DECLARATIONS_BYTES_MAX`], has no content afterwards: whoever parses it says so.
+/// Reads the tree of a commit below the folder `path` (empty for the root): every path with its Git id and mode, and
+/// the content of the files for which `want` returns true. `want` gets the path relative to the folder. A declaration
+/// above [`limits::DECLARATION_BYTES_MAX`], or past the total of [`limits::DECLARATIONS_BYTES_MAX`], is left without
+/// content, and the parser reports it.
 ///
-/// `dir` is the directory of a [`crate::Source`], or of any repository of this machine, with or
-/// without a work tree.
+/// `dir` is the directory of a [`crate::Source`], or any local repository, bare or not.
 ///
 /// # Errors
-/// Where the commit is not in the mirror or damaged, or has more than [`limits::TREE_PATHS_MAX`]
-/// paths.
+/// The commit is missing or corrupt, or has more than [`limits::TREE_PATHS_MAX`] paths.
 pub async fn read(
     dir: &Path,
     commit: &str,
@@ -46,7 +41,8 @@ pub async fn read(
         let id = parse(&commit)?;
         let missing = |_| ReadError::NoCommit { commit: commit.clone() };
         let size = repository.find_header(id).map_err(missing)?.size();
-        within(size, limits::TREE_BYTES_MAX).map_err(|why| unfit(&commit, &format!("it {why}")))?;
+        within(size, limits::TREE_BYTES_MAX)
+            .map_err(|reason| unfit(&commit, &format!("the commit object {reason}")))?;
         let found = repository.find_commit(id).map_err(missing)?;
         let root = found.tree_id().map_err(|error| damaged(&commit, &error))?.detach();
         let mut reader = Reader { repository, commit: &commit, path: &path, tree: Tree::default(), trees: 0 };
@@ -60,12 +56,9 @@ pub async fn read(
     .await
 }
 
-/// Reads into a snapshot the content of the files that `paths` names, by the ids that it holds: the
-/// tree is not walked again. What is no file, is not in the snapshot, or has its content is left as
-/// it is. Gives the files that are too large, at most [`limits::DEFECTS_MAX`] of them.
-///
-/// # Errors
-/// Where an object is not in the mirror or damaged; the snapshot is then as it was.
+/// Loads the content of `paths` into a snapshot by object id, without walking the tree again. Skips paths that are not
+/// files, are unknown or already have content. Returns a defect for each oversized file, at most
+/// [`limits::DEFECTS_MAX`]. After an error the snapshot is unchanged.
 pub async fn fill(
     dir: &Path,
     snapshot: &mut Snapshot,
@@ -97,11 +90,7 @@ pub async fn fill(
     Ok(defects)
 }
 
-/// The sizes in bytes of the files of a snapshot that `paths` names, without reading them; of what
-/// is no file, or not in the snapshot, there is none.
-///
-/// # Errors
-/// Where an object is not in the mirror or damaged.
+/// Returns the sizes of the given files in bytes, without reading them. Skips paths that are unknown or not files.
 pub async fn sizes(
     dir: &Path,
     snapshot: &Snapshot,
@@ -122,7 +111,7 @@ fn has_content(file: &File) -> bool {
     !matches!(file.mode, Mode::Submodule | Mode::Unnamed)
 }
 
-/// Contents, each read once, under however many paths it stands.
+/// Reads each blob once, however many paths refer to it.
 struct Blobs<'a> {
     repository: &'a gix::Repository,
     commit: &'a str,
@@ -138,7 +127,7 @@ impl<'a> Blobs<'a> {
         self.repository.find_header(id).map(|header| header.size()).map_err(|error| damaged(self.commit, &error))
     }
 
-    /// Reads one file; a defect where it is too large.
+    /// Reads one file, or returns a defect if it is too large.
     fn read(&mut self, path: &str, file: &mut File) -> Result<Option<Defect>, ReadError> {
         if !has_content(file) {
             return Ok(None);
@@ -149,14 +138,15 @@ impl<'a> Blobs<'a> {
             return Ok(None);
         }
         let defect = |message| Defect { file: path.to_owned(), line: 0, message, bundle: None, note: false };
-        if let Err(why) = within(self.size(id)?, limits::FILE_BYTES_MAX) {
-            return Ok(Some(defect(format!("the file {why}: split it"))));
+        if let Err(reason) = within(self.size(id)?, limits::FILE_BYTES_MAX) {
+            return Ok(Some(defect(format!("the file {reason}: split it"))));
         }
         let mut blob = match self.repository.find_blob(id) {
             Ok(blob) => blob,
             Err(error) if error.is_resource_exhausted() => {
-                let why = "the file is stored as a difference of one that is too large to unpack: add it anew";
-                return Ok(Some(defect(why.to_owned())));
+                let reason = "the file is stored as a Git delta against an object that is too large to unpack: remove it \
+                     and add it again";
+                return Ok(Some(defect(reason.to_owned())));
             }
             Err(error) => return Err(damaged(self.commit, &error)),
         };
@@ -167,13 +157,13 @@ impl<'a> Blobs<'a> {
     }
 }
 
-/// Why something is not read.
+/// Checks a size limit. The error is the end of a sentence about the object.
 fn within(size: u64, max: usize) -> Result<(), String> {
-    if size > max as u64 { Err(format!("has {size} bytes, and at most {max} are read")) } else { Ok(()) }
+    if size > max as u64 { Err(format!("has {size} bytes, more than the limit of {max}")) } else { Ok(()) }
 }
 
-fn unfit(commit: &str, why: &str) -> ReadError {
-    ReadError::TooLarge { commit: commit.to_owned(), why: why.to_owned() }
+fn unfit(commit: &str, reason: &str) -> ReadError {
+    ReadError::TooLarge { commit: commit.to_owned(), reason: reason.to_owned() }
 }
 
 struct Reader<'a> {
@@ -181,7 +171,7 @@ struct Reader<'a> {
     commit: &'a str,
     path: &'a str,
     tree: Tree,
-    /// Trees seen so far: a tree may name one tree many times, level upon level.
+    /// Trees visited so far. Limited because nested references to one tree can expand exponentially.
     trees: usize,
 }
 
@@ -231,27 +221,28 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Looks at a tree, where it is one that a folder could have.
+    /// Reads a tree object within the size limit.
     fn tree(&self, id: ObjectId) -> Result<gix::Tree<'a>, ReadError> {
         let size = self.repository.find_header(id).map_err(|error| damaged(self.commit, &error))?.size();
-        within(size, limits::TREE_BYTES_MAX).map_err(|why| unfit(self.commit, &format!("one of its folders {why}")))?;
+        within(size, limits::TREE_BYTES_MAX)
+            .map_err(|reason| unfit(self.commit, &format!("one of its folders {reason}")))?;
         self.repository.find_tree(id).map_err(|error| damaged(self.commit, &error))
     }
 
     fn contents(&mut self, want: &impl Fn(&str, &File) -> bool) -> Result<(), ReadError> {
         let mut blobs = Blobs::new(self.repository, self.commit);
-        let mut room = limits::DECLARATIONS_BYTES_MAX as u64;
+        let mut budget = limits::DECLARATIONS_BYTES_MAX as u64;
         for (path, file) in &mut self.tree.snapshot.files {
             if !has_content(file) || !want(path, file) {
                 continue;
             }
             if is_declaration(path) {
                 let size = blobs.size(parse(&file.id)?)?;
-                if size > limits::DECLARATION_BYTES_MAX as u64 || size > room {
+                if size > limits::DECLARATION_BYTES_MAX as u64 || size > budget {
                     continue;
                 }
-                // Each path counts: each is parsed.
-                room -= size;
+                // Counted per path, because each path is parsed.
+                budget -= size;
             }
             if let Some(defect) = blobs.read(path, file)?
                 && self.tree.defects.len() < limits::DEFECTS_MAX
@@ -262,7 +253,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Where submodules are named, if there are any.
+    /// Reads `.gitmodules` if the tree has submodules.
     fn modules(&mut self, root: ObjectId) -> Result<(), ReadError> {
         if !self.tree.snapshot.files.values().any(|file| file.mode == Mode::Submodule) {
             return Ok(());
@@ -273,7 +264,7 @@ impl<'a> Reader<'a> {
         };
         let id = entry.object_id();
         let size = self.repository.find_header(id).map_err(|error| damaged(self.commit, &error))?.size();
-        // One that is too large names nothing.
+        // An oversized file is treated as empty.
         if size <= limits::FILE_BYTES_MAX as u64 {
             let blob = self.repository.find_blob(id).map_err(|error| damaged(self.commit, &error))?;
             self.tree.snapshot.modules = Modules::read(&blob.data, self.path);

@@ -1,4 +1,4 @@
-//! One conversation with a repository: credentials, refs, and what errors mean.
+//! Talks to a remote repository: authenticates, resolves refs, fetches and classifies errors.
 
 use std::any::Any;
 use std::sync::{Arc, Mutex};
@@ -24,26 +24,24 @@ use crate::source::{Location, Reference};
 use crate::ssh::Ssh;
 use crate::transport::FilteredTransport;
 
-/// Branches that are named where a ref is missing.
+/// Number of existing branches listed when a ref is missing.
 const HINTS_MAX: usize = 5;
-/// Where below its URL a server tells its refs.
+/// Path and query of the smart HTTP ref advertisement.
 const REFS: &str = "/info/refs";
-/// What is asked for there.
 const SERVICE: &str = "service=git-upload-pack";
 
-/// A repository to talk to.
 pub(crate) struct Remote<'a> {
     pub(crate) location: &'a Location,
     credentials: Option<&'a Credentials>,
     ssh: Option<Ssh>,
 }
 
-/// What a source's ref is on its server.
+/// A source's ref, resolved on the server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Target {
-    /// What to ask for: a full name or an id.
+    /// The full ref name or object id to fetch.
     pub(crate) spec: String,
-    /// What it names: a commit, or a tag. Of two tags of one commit, one may be signed.
+    /// The commit or tag object. The tag matters because only one of two tags on a commit may be signed.
     pub(crate) id: ObjectId,
 }
 
@@ -58,7 +56,7 @@ impl<'a> Remote<'a> {
         Ok(Self { location, credentials, ssh })
     }
 
-    /// Settings that the repository which is fetched into is opened with, as `key=value`.
+    /// Git configuration for the receiving repository, as `key=value`.
     pub(crate) fn settings(&self) -> Vec<String> {
         let mut settings = vec![format!("gitoxide.objects.allocLimit={}", limits::FETCH_OBJECT_BYTES_MAX)];
         if let Some(ssh) = &self.ssh {
@@ -67,12 +65,12 @@ impl<'a> Remote<'a> {
         settings
     }
 
-    /// What the ref names on the server now.
+    /// Resolves the ref on the server.
     pub(crate) fn resolve(
         &self,
         repository: &gix::Repository,
         reference: &Reference,
-        asked: &str,
+        requested: &str,
     ) -> Result<Target, FetchError> {
         let names = match reference {
             Reference::Commit(id) => return Ok(Target { spec: id.to_string(), id: *id }),
@@ -87,11 +85,11 @@ impl<'a> Remote<'a> {
                 return Ok(Target { spec: name.clone(), id: id.to_owned() });
             }
         }
-        Err(self.missing(repository, asked))
+        Err(self.missing(repository, requested))
     }
 
-    /// Why a ref was not found.
-    fn missing(&self, repository: &gix::Repository, asked: &str) -> FetchError {
+    /// Builds the error for a ref that was not found.
+    fn missing(&self, repository: &gix::Repository, requested: &str) -> FetchError {
         let url = self.location.url();
         let all = ["+refs/heads/*:refs/drover/seen/*".to_owned()];
         let refs = match self.list(repository, &all, false) {
@@ -105,7 +103,7 @@ impl<'a> Remote<'a> {
         }
         let found =
             heads.filter_map(|name| Some(name.strip_prefix("refs/heads/")?.to_owned())).take(HINTS_MAX).collect();
-        FetchError::MissingRef { url, reference: asked.to_owned(), found }
+        FetchError::MissingRef { url, reference: requested.to_owned(), found }
     }
 
     fn list(&self, repository: &gix::Repository, specs: &[String], only_these: bool) -> gix::Result<RefMap> {
@@ -114,7 +112,7 @@ impl<'a> Remote<'a> {
         Ok(self.connect(&remote)?.ref_map(Discard, options)?.0)
     }
 
-    /// Fetches `target` and lets `local` name it.
+    /// Fetches `target` into the ref `local`.
     pub(crate) fn receive(
         &self,
         repository: &gix::Repository,
@@ -140,12 +138,12 @@ impl<'a> Remote<'a> {
         let mut connection = remote.to_connection_with_transport(FilteredTransport::connect(remote)?);
         let mut login = self.credentials.and_then(|credentials| credentials.login.clone());
         if let Location::Http { loopback, .. } = self.location {
-            // gix answers a server that asks with a user and password alone, and over plain HTTP with
-            // nothing. To this machine itself that is no danger.
+            // gix answers an authentication challenge only with basic auth, and never over plain HTTP. Bearer tokens
+            // and loopback logins are therefore sent as a header.
             let header = login.take_if(|login| *loopback || matches!(login, Login::Bearer(_)));
             let options = http::Options {
                 backend: Some(self.backend(header)),
-                // What we prove ourselves with is for the server that was named.
+                // Credentials must reach only the configured server.
                 follow_redirects: FollowRedirects::None,
                 ..http::Options::default()
             };
@@ -154,7 +152,7 @@ impl<'a> Remote<'a> {
         Ok(connection.with_credentials(move |action| Ok(answer(action, login.as_ref()))))
     }
 
-    /// Whom the client trusts, what it proves itself with, and what it says with every request.
+    /// Configures TLS and the authorization header for the HTTP backend.
     fn backend(&self, header: Option<Login>) -> Arc<Mutex<dyn Any + Send + Sync>> {
         let mut backend =
             http::reqwest::Options { configure_client: Some(Box::new(self.client())), configure_request: None };
@@ -170,7 +168,7 @@ impl<'a> Remote<'a> {
         Arc::new(Mutex::new(backend))
     }
 
-    /// Whom a client trusts, and the certificate that it shows.
+    /// Configures the trusted CAs and the client certificate.
     fn client(&self) -> impl FnMut(ClientBuilder) -> gix::Result<ClientBuilder> + Send + Sync + 'static {
         let authorities = self.credentials.and_then(|credentials| credentials.authorities.clone());
         let identity = self.credentials.and_then(|credentials| credentials.identity.clone());
@@ -185,38 +183,38 @@ impl<'a> Remote<'a> {
         }
     }
 
-    /// Where a server leads that did not answer as Git does: gix does not say it.
+    /// Finds the redirect target of a server that did not answer like a Git server. gix does not report it.
     fn moved(&self) -> Option<String> {
         let Location::Http { url, .. } = self.location else { return None };
         let client = self.client()(ClientBuilder::new()).ok()?.redirect(Policy::none());
-        let asked = format!("{}{REFS}?{SERVICE}", url.trim_end_matches('/'));
-        let mut request = client.build().ok()?.get(&asked);
+        let requested = format!("{}{REFS}?{SERVICE}", url.trim_end_matches('/'));
+        let mut request = client.build().ok()?.get(&requested);
         if let Some(login) = self.credentials.and_then(|credentials| credentials.login.as_ref()) {
             let mut value = HeaderValue::from_str(&login.header()).ok()?;
             value.set_sensitive(true);
             request = request.header(AUTHORIZATION, value);
         }
-        let answer = request.send().ok()?;
-        let to = answer.headers().get(LOCATION).filter(|_| answer.status().is_redirection())?;
-        // It may be said from where it was asked for.
-        let mut to = answer.url().join(to.to_str().ok()?).ok()?;
-        let is_plain = to.set_username("").and_then(|()| to.set_password(None)).is_ok();
-        // A query may be a login, too.
+        let response = request.send().ok()?;
+        let to = response.headers().get(LOCATION).filter(|_| response.status().is_redirection())?;
+        // The location may be relative.
+        let mut to = response.url().join(to.to_str().ok()?).ok()?;
+        let is_stripped = to.set_username("").and_then(|()| to.set_password(None)).is_ok();
+        // The query may contain credentials too.
         to.set_query(None);
         let to: String = to.as_str().chars().take(limits::URL_BYTES_MAX).collect();
-        is_plain.then(|| to.strip_suffix(REFS).unwrap_or(&to).to_owned())
+        is_stripped.then(|| to.strip_suffix(REFS).unwrap_or(&to).to_owned())
     }
 
-    /// What an error of a conversation means to whoever configured the source.
+    /// Maps a gix error to an error that tells the operator what to fix.
     fn failure(&self, error: &gix::Error) -> FetchError {
         let url = self.location.url();
-        let why = explain(error);
+        let reason = explain(error);
         let all = causes(error).join(": ");
         if error.is_unauthenticated()
             || error.is_permission_denied()
             || says(&all, &["status 401", "status 403", "No credentials"])
         {
-            let why = match self.credentials {
+            let reason = match self.credentials {
                 Some(Credentials { login: Some(Login::Basic { user, .. }), .. }) if user == TOKEN_USER => format!(
                     " with the credentials given (username {TOKEN_USER}; on Bitbucket Cloud, set it to x-token-auth \
                      for an access token or x-bitbucket-api-token-auth for an API token)"
@@ -224,26 +222,26 @@ impl<'a> Remote<'a> {
                 Some(_) => " with the credentials given".to_owned(),
                 None => String::new(),
             };
-            return FetchError::Refused { url, why };
+            return FetchError::Refused { url, reason };
         }
         if let Location::Local(_) = self.location
             && says(&all, &["valid git directory", "Could not access remote repository"])
         {
-            return FetchError::NotARepository { url, why: String::new() };
+            return FetchError::NotARepository { url, reason: String::new() };
         }
         if says(&all, &["invalid peer certificate", "UnknownIssuer"]) {
-            let why = format!(
-                "its certificate is none that is trusted here ({why}): put the CA that signed it into ca.pem of the \
-                 source's credentials"
+            let reason = format!(
+                "its TLS certificate is not trusted ({reason}): add the issuing CA to ca.pem in the source's \
+                     credentials"
             );
-            return FetchError::Untrusted { url, why };
+            return FetchError::Untrusted { url, reason };
         }
         if says(&all, &["CertificateRequired", "CertificateUnknown", "status 400"]) {
-            let why = format!(
-                " ({why}): where it asks for a client certificate, put client.pem and client.key into the source's \
-                 credentials; otherwise"
+            let reason = format!(
+                " ({reason}): if it requires a client certificate, add client.pem and client.key to the \
+                     source's credentials; otherwise"
             );
-            return FetchError::Refused { url, why };
+            return FetchError::Refused { url, reason };
         }
         if error.is_resource_exhausted() {
             return FetchError::TooMuchMemory { url, max: limits::FETCH_OBJECT_BYTES_MAX as u64 };
@@ -254,12 +252,12 @@ impl<'a> Remote<'a> {
             return FetchError::Moved { url, to };
         }
         if says(&all, &["status 404", "'smart' protocol"]) {
-            return FetchError::NotARepository { url, why: format!(" ({why})") };
+            return FetchError::NotARepository { url, reason: format!(" ({reason})") };
         }
         if says(&all, &["error sending request", "status 5"]) {
-            return FetchError::Unreachable { url, why };
+            return FetchError::Unreachable { url, reason };
         }
-        FetchError::Failed { url, why }
+        FetchError::Failed { url, reason }
     }
 }
 
@@ -267,7 +265,7 @@ fn says(text: &str, parts: &[&str]) -> bool {
     parts.iter().any(|part| text.contains(part))
 }
 
-/// Answers a server that asks who we are. What it liked or not is not stored anywhere.
+/// Answers an authentication challenge. Git's store and erase actions are ignored.
 fn answer(action: Action, login: Option<&Login>) -> Option<Outcome> {
     let Action::Get(context) = action else { return None };
     let Some(Login::Basic { user, password }) = login else { return None };

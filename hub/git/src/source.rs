@@ -1,4 +1,4 @@
-//! Where to fetch from: the source as it is named, and what the names mean.
+//! Describes a source to fetch, and parses its URL and ref.
 
 use std::path::PathBuf;
 
@@ -11,44 +11,41 @@ use crate::schedule::Place;
 /// A repository and the ref that is followed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
-    /// A path, `file://`, `https://` (`http://` of this machine alone), `ssh://` or `user@host:path`.
-    /// Never with a password.
+    /// A path, `file://`, `https://`, loopback `http://`, `ssh://` or `user@host:path`. Never contains a password.
     pub url: String,
     /// A branch, a tag, a full name below `refs/`, `HEAD`, or a complete commit id.
     pub reference: String,
-    /// The directory for the mirror, of this source alone; made where it is missing.
+    /// This source's own directory for its mirror. Created if missing.
     pub dir: PathBuf,
-    /// A file with `TOKEN` or `USER:TOKEN` in its first line, or a folder as
-    /// [`crate::credentials_folder`] gives it. Read at each fetch.
+    /// A token file, or a folder from [`crate::credentials_folder`]. Read at each fetch.
     pub credentials: Option<PathBuf>,
-    /// Where they are given, the head must be signed by one of them, or it is not read.
+    /// If set, the head must be signed by one of these keys.
     pub signers: Option<Signers>,
-    /// The head that was accepted last: history is fetched until it shows whether the new one
-    /// descends from it, within `limits::HISTORY_COMMITS_MAX`.
+    /// The last accepted head. History is fetched until it shows whether the new head descends from it, up to
+    /// `limits::HISTORY_COMMITS_MAX`.
     pub accepted: Option<String>,
 }
 
-/// What the child is asked.
+/// The request sent to the fetch child.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Request {
     pub(crate) source: Source,
     pub(crate) limits: Limits,
-    /// A directory of which nothing but the source's own may be read.
+    /// A directory that the child may not read, except for the source's mirror.
     pub(crate) private: Option<PathBuf>,
 }
 
-/// How much a fetch may cost.
+/// Resource limits of one fetch.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Limits {
-    /// What one fetch may bring, in bytes of packs.
+    /// Bytes of pack files downloaded.
     pub(crate) fetch_bytes_max: u64,
-    /// What the process may hold in memory, in bytes.
     pub(crate) memory_bytes_max: u64,
-    /// Time until the process is killed, in milliseconds.
+    /// Time until the child is killed.
     pub(crate) deadline_millis: u64,
-    /// A mirror that is larger is made anew.
+    /// A larger mirror is rebuilt.
     pub(crate) mirror_bytes_max: u64,
-    /// A mirror with more packs is made anew.
+    /// A mirror with more packs is rebuilt.
     pub(crate) mirror_packs_max: usize,
 }
 
@@ -64,40 +61,41 @@ impl Default for Limits {
     }
 }
 
-/// The public keys of those who may sign: SSH keys, lines of an `allowed_signers` file, and armored
-/// OpenPGP keys.
+/// Public keys of the allowed signers: SSH keys, `allowed_signers` lines and armored OpenPGP keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Signers {
-    /// A file with them, read at each fetch.
+    /// A key file, read at each fetch.
     File(PathBuf),
-    /// They themselves, each text with one or more.
+    /// Inline texts with one or more keys each.
     Keys(Vec<String>),
 }
 
-/// What a fetch found.
+/// The result of a fetch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fetched {
-    /// The full id of the commit that the ref names; it lies in the mirror.
+    /// The full id of the commit that the ref points to.
     pub commit: String,
-    /// Whether the mirror had it as its head already.
+    /// Whether this commit was already the mirror's head.
     pub unchanged: bool,
 }
 
-const SSH_FORM: &str = "write ssh://[USER@]HOST[:PORT]/PATH or USER@HOST:PATH, without a password";
+const SSH_FORM: &str = "use ssh://[USER@]HOST[:PORT]/PATH or USER@HOST:PATH, without a password";
 
-/// What a URL means.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Location {
-    /// A repository of this machine, by its absolute path.
+    /// An absolute path.
     Local(PathBuf),
-    /// A server; `loopback` is plain HTTP on this machine.
-    Http { url: String, loopback: bool },
-    /// A server that the program ssh reaches.
-    Ssh { url: String },
+    /// `loopback` means plain HTTP to this machine.
+    Http {
+        url: String,
+        loopback: bool,
+    },
+    Ssh {
+        url: String,
+    },
 }
 
-/// How often a URL is looked at: a path of this machine, or a server. What no URL means counts as a
-/// server.
+/// Whether a URL is local or remote. An invalid URL counts as remote.
 #[must_use]
 pub fn place(url: &str) -> Place {
     match Location::parse(url) {
@@ -106,8 +104,7 @@ pub fn place(url: &str) -> Place {
     }
 }
 
-/// The host of a URL, in small letters and without its port; empty for this machine, and where a URL
-/// means nothing.
+/// Returns the URL's host in lower case and without the port; empty for a local or invalid URL.
 #[must_use]
 pub fn host(url: &str) -> String {
     let url = match Location::parse(url) {
@@ -122,16 +119,17 @@ pub fn host(url: &str) -> String {
 
 impl Location {
     pub(crate) fn parse(url: &str) -> Result<Self, FetchError> {
-        let refuse = |url: &str, why: &str| FetchError::Unsupported { url: url.to_owned(), why: why.to_owned() };
+        let unsupported =
+            |url: &str, reason: &str| FetchError::Unsupported { url: url.to_owned(), reason: reason.to_owned() };
         if url.is_empty() || url.chars().any(char::is_control) {
-            return Err(refuse("the source", "has no URL, or one with control characters"));
+            return Err(unsupported("the source", "no URL given, or the URL has control characters"));
         }
         let Some((scheme, rest)) = url.split_once("://") else {
             let before_slash = url.split('/').next().unwrap_or_default();
             if let Some((host, _)) = before_slash.split_once(':') {
                 let path = &url[host.len() + 1..];
                 let found = Self::ssh(url, host, path).filter(|_| !before_slash[host.len()..].contains('@'));
-                return found.ok_or_else(|| refuse(without_user(url), SSH_FORM));
+                return found.ok_or_else(|| unsupported(without_user(url), SSH_FORM));
             }
             return Self::local(url);
         };
@@ -141,34 +139,33 @@ impl Location {
                 let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
                 if authority.contains('@') {
                     let safe = format!("{scheme}://{}", without_user(rest));
-                    return Err(refuse(
+                    return Err(unsupported(
                         &safe,
-                        "the URL holds a user: put user and token into the source's credentials",
+                        "the URL contains a username: put the username and token in the source's credentials",
                     ));
                 }
                 let loopback = scheme == "http";
                 if loopback && !is_loopback(authority) {
-                    return Err(refuse(url, "http would show content and token to the network: use https"));
+                    return Err(unsupported(url, "plain HTTP would expose the content and the token: use https"));
                 }
                 Ok(Self::Http { url: url.to_owned(), loopback })
             }
             "ssh" | "git+ssh" => {
                 let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
                 let safe = format!("ssh://{}", without_user(rest));
-                Self::ssh(&format!("ssh://{rest}"), authority, path).ok_or_else(|| refuse(&safe, SSH_FORM))
+                Self::ssh(&format!("ssh://{rest}"), authority, path).ok_or_else(|| unsupported(&safe, SSH_FORM))
             }
-            _ => Err(refuse(without_user(url), "unknown kind of URL: use a path, file://, https:// or ssh://")),
+            _ => Err(unsupported(without_user(url), "unsupported URL scheme: use a path, file://, https:// or ssh://")),
         }
     }
 
-    /// `authority` is `[user@]host[:port]`. It goes to a program's arguments: nothing in it may be
-    /// taken for another one.
+    /// `authority` is `[user@]host[:port]`. It becomes an argument of ssh, so no part may look like an option.
     fn ssh(url: &str, authority: &str, path: &str) -> Option<Self> {
         let (user, host) = authority.rsplit_once('@').unwrap_or(("git", authority));
-        let plain = |text: &str, more: &str| {
+        let plain = |text: &str, extra_chars: &str| {
             !text.is_empty()
                 && !text.starts_with('-')
-                && text.chars().all(|c| c.is_ascii_alphanumeric() || more.contains(c))
+                && text.chars().all(|c| c.is_ascii_alphanumeric() || extra_chars.contains(c))
         };
         (plain(user, "._-+") && plain(host, ".-_:[]") && !path.is_empty() && !path.starts_with('-'))
             .then(|| Self::Ssh { url: url.to_owned() })
@@ -178,10 +175,10 @@ impl Location {
         let absolute = std::path::absolute(path);
         absolute
             .map(Self::Local)
-            .map_err(|error| FetchError::Unsupported { url: path.to_owned(), why: error.to_string() })
+            .map_err(|error| FetchError::Unsupported { url: path.to_owned(), reason: error.to_string() })
     }
 
-    /// As it is given to gix, and shown.
+    /// The URL as passed to gix and shown in messages.
     pub(crate) fn url(&self) -> String {
         match self {
             Self::Local(path) => path.display().to_string(),
@@ -190,12 +187,11 @@ impl Location {
     }
 }
 
-/// What a ref means.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Reference {
     /// A complete commit id.
     Commit(gix::ObjectId),
-    /// Full names, the first that exists counts.
+    /// Full ref names; the first that exists is used.
     Names(Vec<String>),
 }
 
@@ -210,8 +206,8 @@ impl Reference {
             return Ok(Self::Names(vec![text.to_owned()]));
         }
         if gix::validate::reference::name_partial(text.into()).is_err() {
-            let why = format!("{text:?} cannot be a ref: give a branch, a tag or a complete commit id");
-            return Err(FetchError::Unsupported { url: url.to_owned(), why });
+            let reason = format!("invalid ref {text:?}: use a branch, a tag or a full commit id");
+            return Err(FetchError::Unsupported { url: url.to_owned(), reason });
         }
         if text.starts_with("refs/") {
             return Ok(Self::Names(vec![text.to_owned()]));
@@ -220,7 +216,7 @@ impl Reference {
     }
 }
 
-/// What follows the user and password of a URL.
+/// Strips the user and password from a URL.
 pub(crate) fn without_user(url: &str) -> &str {
     url.rsplit_once('@').map_or(url, |(_, rest)| rest)
 }
@@ -243,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_that_are_followed() {
+    fn parses_local_and_http_urls() {
         assert_eq!(parse("/srv/git"), Ok(Location::Local("/srv/git".into())));
         assert_eq!(parse("file:///srv/git"), Ok(Location::Local("/srv/git".into())));
         let here = std::env::current_dir().unwrap().join("a");
@@ -256,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_that_ssh_reaches() {
+    fn parses_ssh_urls() {
         let ssh = |url: &str| Ok(Location::Ssh { url: url.to_owned() });
         for url in ["ssh://git@example.com:2222/a/b.git", "ssh://[::1]/a", "git@example.com:a/b.git", "host:~/b"] {
             assert_eq!(parse(url), ssh(url));
@@ -267,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts() {
+    fn extracts_the_host() {
         for (url, expected) in [
             ("https://Git.example.com:8443/a/b.git", "git.example.com"),
             ("ssh://git@git.example.com:2222/a", "git.example.com"),
@@ -281,8 +277,8 @@ mod tests {
     }
 
     #[test]
-    fn urls_that_are_refused_show_no_password() {
-        for (url, word) in [
+    fn errors_for_invalid_urls_hide_the_password() {
+        for (url, expected) in [
             ("https://me:hunter2@example.com/a", "credentials"),
             ("ssh://me:hunter2@example.com/a", "without a password"),
             ("me:hunter2@example.com:a/b", "without a password"),
@@ -293,16 +289,16 @@ mod tests {
             ("git@example.com:-a", "ssh://[USER@]"),
             ("http://example.com/a", "use https"),
             ("http://127.0.0.1.example.com/a", "use https"),
-            ("ftp://me:hunter2@example.com/a", "unknown kind"),
+            ("ftp://me:hunter2@example.com/a", "unsupported URL scheme"),
             ("", "no URL"),
         ] {
             let error = parse(url).unwrap_err();
-            assert!(error.contains(word) && !error.contains("hunter2"), "{url}: {error}");
+            assert!(error.contains(expected) && !error.contains("hunter2"), "{url}: {error}");
         }
     }
 
     #[test]
-    fn refs() {
+    fn parses_refs() {
         let names = |names: &[&str]| Ok(Reference::Names(names.iter().map(|&n| n.to_owned()).collect()));
         assert_eq!(Reference::parse("u", "main"), names(&["refs/heads/main", "refs/tags/main"]));
         assert_eq!(Reference::parse("u", "HEAD"), names(&["HEAD"]));

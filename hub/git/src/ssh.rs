@@ -1,4 +1,4 @@
-//! How ssh is run, and what it means when it complains.
+//! Builds the ssh command for a fetch and classifies ssh's errors.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -12,11 +12,10 @@ use rustix::thread::gettid;
 use crate::credentials::{Credentials, wrong};
 use crate::error::FetchError;
 
-/// What of its complaints is shown, in characters.
+/// Maximum length of ssh's stderr in an error.
 const COMPLAINT_CHARS_MAX: usize = 300;
 
-/// A key and known hosts that ssh reads from this process's memory: they are in no file, no
-/// argument and no environment, and end with this process.
+/// Holds the key and known hosts in memfds, so that they never appear on disk, in arguments or in the environment.
 pub(crate) struct Ssh {
     key: File,
     known_hosts: File,
@@ -25,35 +24,34 @@ pub(crate) struct Ssh {
 impl Ssh {
     pub(crate) fn new(url: &str, credentials: Option<&Credentials>) -> Result<Self, FetchError> {
         let Some(credentials) = credentials else {
-            let why = "ssh needs credentials: a folder with ssh-key and known_hosts".to_owned();
-            return Err(FetchError::Unsupported { url: url.to_owned(), why });
+            let reason = "SSH requires credentials: a folder with ssh-key and known_hosts".to_owned();
+            return Err(FetchError::Unsupported { url: url.to_owned(), reason });
         };
         let path = &credentials.path;
         let Some(key) = &credentials.ssh_key else {
-            return Err(wrong(path, "ssh needs a private key: put it there as ssh-key"));
+            return Err(wrong(path, "SSH requires a private key: add it as ssh-key"));
         };
         let Some(known_hosts) = &credentials.known_hosts else {
             let host = host(url);
-            let why = format!(
-                "ssh needs the server's host key: compare what `ssh-keyscan {host}` prints with what the server's \
-                 administrator says, and put it there as known_hosts"
+            let reason = format!(
+                "SSH requires the server's host key: run `ssh-keyscan {host}`, confirm the key with the \
+                     server's administrator, and add it as known_hosts"
             );
-            return Err(wrong(path, &why));
+            return Err(wrong(path, &reason));
         };
         let known_hosts = [known_hosts.as_slice(), b"\n"].concat();
-        let held = |name, bytes| in_memory(name, bytes).map_err(|error| wrong(path, &error.to_string()));
-        Ok(Self { key: held("key", key)?, known_hosts: held("known_hosts", &known_hosts)? })
+        let memfd = |name, bytes| in_memory(name, bytes).map_err(|error| wrong(path, &error.to_string()));
+        Ok(Self { key: memfd("key", key)?, known_hosts: memfd("known_hosts", &known_hosts)? })
     }
 
-    /// The command as Git's `core.sshCommand` has it; it reads no configuration, asks nobody and
-    /// trusts nobody but the hosts that are known.
+    /// The value for `core.sshCommand`. It reads no configuration, never prompts, and trusts only the known hosts.
     pub(crate) fn command(&self) -> String {
-        // Of this thread: a restricted process is let see into those restricted as it is alone.
-        let of = format!("/proc/{}/task/{}/fd", std::process::id(), gettid());
+        // Uses this thread's /proc entry: under Landlock, ssh can inspect only tasks in the same sandbox.
+        let fd_dir = format!("/proc/{}/task/{}/fd", std::process::id(), gettid());
         let (key, known_hosts) = (self.key.as_raw_fd(), self.known_hosts.as_raw_fd());
         let connect_secs = limits::SSH_CONNECT_SECS_MAX;
         format!(
-            "ssh -F none -T -a -x -i {of}/{key} -o UserKnownHostsFile={of}/{known_hosts} \
+            "ssh -F none -T -a -x -i {fd_dir}/{key} -o UserKnownHostsFile={fd_dir}/{known_hosts} \
              -o GlobalKnownHostsFile=none -o StrictHostKeyChecking=yes -o UpdateHostKeys=no -o BatchMode=yes \
              -o IdentitiesOnly=yes -o IdentityAgent=none -o PreferredAuthentications=publickey \
              -o ClearAllForwardings=yes -o ConnectTimeout={connect_secs} -o ServerAliveInterval={connect_secs} \
@@ -64,13 +62,13 @@ impl Ssh {
 
 fn in_memory(name: &str, bytes: &[u8]) -> io::Result<File> {
     let mut file = File::from(memfd_create(name, MemfdFlags::CLOEXEC)?);
-    // ssh takes no key that others may read.
+    // ssh rejects a key that others can read.
     fchmod(&file, Mode::RUSR | Mode::WUSR)?;
     file.write_all(bytes)?;
     Ok(file)
 }
 
-/// What of a URL is given to ssh-keyscan.
+/// Returns the ssh-keyscan arguments for a URL.
 fn host(url: &str) -> String {
     match url.strip_prefix("ssh://") {
         Some(rest) => {
@@ -88,45 +86,58 @@ fn host(url: &str) -> String {
     }
 }
 
-/// What an error means when ssh wrote `complaint` meanwhile. What is wrong with the source itself
-/// stays as it is.
-pub(crate) fn refine(error: FetchError, credentials: Option<&Path>, complaint: &str) -> FetchError {
-    let (url, why) = match &error {
-        FetchError::Failed { url, why }
-        | FetchError::Unreachable { url, why }
-        | FetchError::Refused { url, why }
-        | FetchError::NotARepository { url, why } => (url.clone(), why),
+/// Refines a connection error using ssh's stderr. Errors about the repository's content are returned unchanged.
+pub(crate) fn refine(error: FetchError, credentials: Option<&Path>, stderr: &str) -> FetchError {
+    let (url, reason) = match &error {
+        FetchError::Failed { url, reason }
+        | FetchError::Unreachable { url, reason }
+        | FetchError::Refused { url, reason }
+        | FetchError::NotARepository { url, reason } => (url.clone(), reason),
         _ => return error,
     };
-    let said = format!("{complaint}\n{why}");
-    let says = |parts: &[&str]| parts.iter().any(|part| said.contains(part));
-    let shown = shown(complaint, why);
-    if says(&["IDENTIFICATION HAS CHANGED", "Host key verification failed", "host key is known for"]) {
+    let output = format!("{stderr}\n{reason}");
+    let contains_any = |parts: &[&str]| parts.iter().any(|part| output.contains(part));
+    let details = shown(stderr, reason);
+    if contains_any(&["IDENTIFICATION HAS CHANGED", "Host key verification failed", "host key is known for"]) {
         let host = host(&url);
-        let why = format!(
-            "its host key is not the one in known_hosts of the source's credentials: compare what `ssh-keyscan {host}` \
-             prints with what the server's administrator says"
+        let reason = format!(
+            "its host key does not match known_hosts in the source's credentials: run `ssh-keyscan {host}` \
+                 and confirm the key with the server's administrator"
         );
-        return FetchError::Untrusted { url, why };
+        return FetchError::Untrusted { url, reason };
     }
-    if says(&["Load key", "invalid format", "error in libcrypto"]) {
+    if contains_any(&["Load key", "invalid format", "error in libcrypto"]) {
         let path = credentials.map(Path::to_owned).unwrap_or_default();
-        return FetchError::Credentials { path, why: "ssh cannot read its private key".to_owned() };
+        return FetchError::Credentials { path, reason: "ssh cannot read the private key".to_owned() };
     }
-    if matches!(error, FetchError::Refused { .. }) || says(&["Permission denied", "Too many authentication failures"]) {
-        return FetchError::Refused { url, why: " with the key given".to_owned() };
+    if matches!(error, FetchError::Refused { .. })
+        || contains_any(&["Permission denied", "Too many authentication failures"])
+    {
+        return FetchError::Refused { url, reason: " with the key given".to_owned() };
     }
-    if says(&["not found", "does not appear to be a git repository", "does not exist", "Cannot find repository"]) {
-        return FetchError::NotARepository { url, why: format!(" ({shown})") };
+    if contains_any(&[
+        "not found",
+        "does not appear to be a git repository",
+        "does not exist",
+        "Cannot find repository",
+    ]) {
+        return FetchError::NotARepository { url, reason: format!(" ({details})") };
     }
-    if says(&["resolve hostname", "connect to host", "Connection ", "timed out", "kex_exchange", "not responding"]) {
-        return FetchError::Unreachable { url, why: shown };
+    if contains_any(&[
+        "resolve hostname",
+        "connect to host",
+        "Connection ",
+        "timed out",
+        "kex_exchange",
+        "not responding",
+    ]) {
+        return FetchError::Unreachable { url, reason: details };
     }
-    FetchError::Failed { url, why: shown }
+    FetchError::Failed { url, reason: details }
 }
 
-fn shown(complaint: &str, why: &str) -> String {
-    let text = if complaint.trim().is_empty() { why } else { complaint.trim() };
+fn shown(stderr: &str, reason: &str) -> String {
+    let text = if stderr.trim().is_empty() { reason } else { stderr.trim() };
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(COMPLAINT_CHARS_MAX).collect()
 }
 
@@ -136,30 +147,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_ssh_says_and_what_it_means() {
+    fn classifies_ssh_errors() {
         let url = "ssh://git@example.com:2222/a.git";
-        let told = |complaint: &str| {
-            let error = FetchError::Failed { url: url.to_owned(), why: "the line ended".to_owned() };
-            refine(error, Some(Path::new("/c/x")), complaint).to_string()
+        let classify = |stderr: &str| {
+            let error = FetchError::Failed { url: url.to_owned(), reason: "the line ended".to_owned() };
+            refine(error, Some(Path::new("/c/x")), stderr).to_string()
         };
-        for (complaint, expected) in [
+        for (stderr, expected) in [
             (
                 "No ED25519 host key is known for [example.com]:2222 and you have requested strict checking.\r\nHost key verification failed.",
                 "`ssh-keyscan -p 2222 example.com`",
             ),
-            ("@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @", "host key is not the one in known_hosts"),
-            ("git@example.com: Permission denied (publickey).", "refuses access with the key given"),
+            ("@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @", "host key does not match known_hosts"),
+            ("git@example.com: Permission denied (publickey).", "denied access with the key given"),
             ("Load key \"/proc/7/fd/5\": error in libcrypto", "credentials /c/x: ssh cannot read"),
             (
                 "ssh: Could not resolve hostname example.com: Name or service not known",
                 "cannot be reached: ssh: Could not",
             ),
             ("ssh: connect to host example.com port 2222: Connection refused", "cannot be reached"),
-            ("ERROR: Repository not found.\nfatal: x", "is no Git repository (ERROR: Repository not found. fatal: x)"),
+            (
+                "ERROR: Repository not found.\nfatal: x",
+                "is not a Git repository (ERROR: Repository not found. fatal: x)",
+            ),
             ("", "cannot be fetched: the line ended"),
             ("No user exists for uid 1000", "cannot be fetched: No user exists"),
         ] {
-            let error = told(complaint);
+            let error = classify(stderr);
             assert!(error.contains(expected), "{error}");
         }
         let empty = FetchError::Empty { url: url.to_owned() };
@@ -167,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ssh_needs_is_asked_for() {
+    fn reports_missing_ssh_credentials() {
         let error = Ssh::new("git@example.com:a", None).err().unwrap().to_string();
         assert!(error.contains("ssh-key and known_hosts"), "{error}");
         let mut credentials = Credentials { path: "/c/x".into(), ..Credentials::default() };
@@ -179,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_read_from_memory() {
+    fn the_key_is_read_from_memory() {
         let credentials = Credentials {
             ssh_key: Some(b"key".to_vec().into()),
             known_hosts: Some(b"example.com k v".to_vec().into()),
@@ -187,7 +201,7 @@ mod tests {
         };
         let ssh = Ssh::new("git@example.com:a", Some(&credentials)).unwrap();
         let command = ssh.command();
-        let after = |word: &str| command.split(word).nth(1).unwrap().split(' ').next().unwrap();
+        let after = |prefix: &str| command.split(prefix).nth(1).unwrap().split(' ').next().unwrap();
         assert_eq!(std::fs::read(after("-i ")).unwrap(), b"key");
         assert_eq!(std::fs::read(after("UserKnownHostsFile=")).unwrap(), b"example.com k v\n");
     }

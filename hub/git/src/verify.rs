@@ -1,7 +1,6 @@
-//! Signatures of commits and tags, checked before anything is read.
+//! Verifies commit and tag signatures before a commit is read.
 //!
-//! The head alone is verified: its id commits to the whole tree and to all of its history, merges
-//! included. Whoever may sign answers for what they put their signature on.
+//! Only the head is verified. Its id covers the whole tree and all history, so the signer vouches for both.
 
 mod openpgp;
 mod ssh;
@@ -17,14 +16,14 @@ use crate::credentials::wrong;
 use crate::error::{Distrust, FetchError, explain};
 use crate::source::Signers;
 
-/// Annotated tags that may point at one another.
+/// Maximum length of a chain of annotated tags.
 const TAGS_MAX: usize = 5;
 const PGP_KEY: (&str, &str) = ("-----BEGIN PGP PUBLIC KEY BLOCK-----", "-----END PGP PUBLIC KEY BLOCK-----");
 const PGP_SIGNATURE: &str = "-----BEGIN PGP SIGNATURE-----";
 const SSH_SIGNATURE: &str = "-----BEGIN SSH SIGNATURE-----";
 const X509_SIGNATURE: &str = "-----BEGIN SIGNED MESSAGE-----";
 
-/// The public keys of those who may sign.
+/// Public keys of the allowed signers.
 #[derive(Debug, Default)]
 pub(crate) struct Keys {
     ssh: Vec<ssh::Key>,
@@ -42,11 +41,14 @@ impl Keys {
                 let read = file.take(max as u64 + 1).read_to_string(&mut text);
                 read.map_err(|error| wrong(path, &error.to_string()))?;
                 if text.len() > max {
-                    return Err(wrong(path, &format!("it is larger than {max} bytes: keep the keys that may sign")));
+                    return Err(wrong(
+                        path,
+                        &format!("the file is larger than {max} bytes: keep only the signers' public keys in it"),
+                    ));
                 }
-                keys.add(&text).map_err(|why| wrong(path, &why))?;
+                keys.add(&text).map_err(|reason| wrong(path, &reason))?;
                 if keys.is_empty() {
-                    return Err(wrong(path, "it holds no public key that may sign"));
+                    return Err(wrong(path, "the file contains no public key"));
                 }
             }
             Signers::Keys(texts) => {
@@ -54,7 +56,7 @@ impl Keys {
                     keys.add(text).map_err(FetchError::Signers)?;
                 }
                 if keys.is_empty() {
-                    return Err(FetchError::Signers("there is no public key that may sign".to_owned()));
+                    return Err(FetchError::Signers("no public key given".to_owned()));
                 }
             }
         }
@@ -65,12 +67,12 @@ impl Keys {
         self.ssh.is_empty() && self.openpgp.is_empty()
     }
 
-    /// Takes SSH public keys, lines of an `allowed_signers` file, and armored OpenPGP keys.
+    /// Adds SSH public keys, `allowed_signers` lines and armored OpenPGP keys.
     fn add(&mut self, text: &str) -> Result<(), String> {
         let mut lines = text.lines().enumerate();
         while let Some((number, line)) = lines.next() {
             let line = line.trim();
-            let at = |why: String| format!("line {}: {why}", number + 1);
+            let at = |reason: String| format!("line {}: {reason}", number + 1);
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
@@ -85,7 +87,10 @@ impl Keys {
                 }
                 self.openpgp.extend(openpgp::parse(&block).map_err(at)?);
             } else if line.contains("PRIVATE KEY") {
-                return Err(at("this is a private key: give public ones, and make a new key".to_owned()));
+                return Err(at(
+                    "this is a private key: use the public key, and replace this key pair because it is now exposed"
+                        .to_owned(),
+                ));
             } else {
                 self.ssh.push(ssh::Key::parse(line).map_err(at)?);
             }
@@ -93,7 +98,7 @@ impl Keys {
         Ok(())
     }
 
-    /// Whether one of the keys signed; `now` is in seconds since 1970.
+    /// Checks the signature against all keys. `now` is in Unix seconds.
     fn verify(&self, signed: &Signed, now: i64) -> Result<(), Distrust> {
         let Some(signature) = &signed.signature else { return Err(Distrust::Unsigned) };
         if signature.starts_with(SSH_SIGNATURE) {
@@ -101,38 +106,37 @@ impl Keys {
         } else if signature.starts_with(PGP_SIGNATURE) {
             openpgp::verify(&self.openpgp, signature, &signed.payload, now)
         } else if signature.starts_with(X509_SIGNATURE) {
-            Err(Distrust::Unsupported("it is one of X.509".to_owned()))
+            Err(Distrust::Unsupported("X.509".to_owned()))
         } else {
-            Err(Distrust::Unsupported("its kind is not known".to_owned()))
+            Err(Distrust::Unsupported("unknown format".to_owned()))
         }
     }
 }
 
-/// What was signed, and the signature.
+/// A commit or tag, split into its signed payload and its signature.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Signed {
     payload: Vec<u8>,
-    /// `None` where there is none.
     signature: Option<String>,
-    /// When it says that it was made, in seconds since 1970; 0 where it does not say.
+    /// The committer or tagger time in Unix seconds, or 0 if missing.
     time: i64,
 }
 
 impl Signed {
-    /// A commit carries its signature in a header of its own, with the lines after the first
-    /// indented; what was signed is the commit without it.
+    /// A commit stores its signature in a `gpgsig` header with indented continuation lines. The payload is the commit
+    /// without that header.
     fn commit(raw: &[u8]) -> Result<Self, Distrust> {
         let (mut payload, mut signature) = (Vec::with_capacity(raw.len()), None::<Vec<u8>>);
         let (mut in_signature, mut in_other, mut in_body) = (false, false, false);
         for line in raw.split_inclusive(|&byte| byte == b'\n') {
-            let more = line.strip_prefix(b" ").filter(|_| !in_body);
+            let continuation = line.strip_prefix(b" ").filter(|_| !in_body);
             if let Some(signature) = signature.as_mut().filter(|_| in_signature)
-                && let Some(more) = more
+                && let Some(continuation) = continuation
             {
-                signature.extend_from_slice(more);
+                signature.extend_from_slice(continuation);
                 continue;
             }
-            if in_other && more.is_some() {
+            if in_other && continuation.is_some() {
                 continue;
             }
             (in_signature, in_other) = (false, false);
@@ -143,7 +147,7 @@ impl Signed {
                 signature = Some(first.to_vec());
                 in_signature = true;
             } else if !in_body && line.starts_with(b"gpgsig") {
-                // Of the same commit under another hash.
+                // A signature of the same commit under another hash algorithm.
                 in_other = true;
             } else {
                 in_body |= line == b"\n";
@@ -155,7 +159,7 @@ impl Signed {
         Ok(Self { payload, signature, time })
     }
 
-    /// A tag carries its signature at the end of its message.
+    /// A tag stores its signature at the end of its message.
     fn tag(raw: &[u8]) -> Result<Self, Distrust> {
         let (mut at, mut start) = (0, None);
         for line in raw.split_inclusive(|&byte| byte == b'\n') {
@@ -171,10 +175,10 @@ impl Signed {
 }
 
 fn text(bytes: Vec<u8>) -> Result<String, Distrust> {
-    String::from_utf8(bytes).map_err(|_| Distrust::Bad("it is no text".to_owned()))
+    String::from_utf8(bytes).map_err(|_| Distrust::Bad("it is not UTF-8 text".to_owned()))
 }
 
-/// The time of a header that names a person.
+/// Extracts the time from a `committer` or `tagger` header.
 fn time(raw: &[u8], header: &[u8]) -> i64 {
     let mut lines = raw.split(|&byte| byte == b'\n').take_while(|line| !line.is_empty());
     let line = lines.find_map(|line| line.strip_prefix(header)).unwrap_or_default();
@@ -183,9 +187,9 @@ fn time(raw: &[u8], header: &[u8]) -> i64 {
     words.split_whitespace().next().and_then(|secs| secs.parse().ok()).unwrap_or(0)
 }
 
-/// Whether the object `id` that `spec` names was signed by one of the keys: the commit, or, where a
-/// tag is followed, that tag itself under its own name. A tag that another one leads to, or that is on a
-/// branch, proves nothing: whoever may push could give any signed release another name.
+/// Verifies the object `id`, fetched as `spec`. Either the commit is signed, or the source follows a tag that was
+/// signed under that same name. A nested tag or a tag on a branch does not count: anyone with push access could
+/// otherwise publish an old signed release under a new name.
 pub(crate) fn head(
     repository: &gix::Repository,
     id: ObjectId,
@@ -194,41 +198,41 @@ pub(crate) fn head(
     now: i64,
 ) -> Result<(), FetchError> {
     let mut id = id;
-    let mut tagged: Option<(String, Distrust)> = None;
+    let mut tag_error: Option<(String, Distrust)> = None;
     for depth in 0..=TAGS_MAX {
         let object = repository.find_object(id).map_err(|error| unreadable(id, &explain(&error)))?;
         match object.kind {
             Kind::Tag => {
                 let tag = object.try_to_tag_ref().map_err(|error| unreadable(id, &explain(&error)))?;
-                if let Some(asked) = spec.strip_prefix("refs/tags/").filter(|_| depth == 0) {
-                    let judged = if tag.name == asked.as_bytes() {
+                if let Some(tag_name) = spec.strip_prefix("refs/tags/").filter(|_| depth == 0) {
+                    let result = if tag.name == tag_name.as_bytes() {
                         Signed::tag(&object.data).and_then(|signed| keys.verify(&signed, now))
                     } else {
                         Err(Distrust::OtherTag(tag.name.to_string()))
                     };
-                    match judged {
+                    match result {
                         Ok(()) => return Ok(()),
                         Err(Distrust::Unsigned) => {}
-                        Err(why) => tagged = Some((format!("tag {id}"), why)),
+                        Err(reason) => tag_error = Some((format!("tag {id}"), reason)),
                     }
                 }
                 id = tag.target();
             }
             Kind::Commit => {
-                let judged = Signed::commit(&object.data).and_then(|signed| keys.verify(&signed, now));
-                return judged.map_err(|why| match (tagged, why) {
-                    (Some((object, why)), Distrust::Unsigned) => FetchError::Unverified { object, why },
-                    (_, why) => FetchError::Unverified { object: format!("commit {id}"), why },
+                let result = Signed::commit(&object.data).and_then(|signed| keys.verify(&signed, now));
+                return result.map_err(|reason| match (tag_error, reason) {
+                    (Some((object, reason)), Distrust::Unsigned) => FetchError::Unverified { object, reason },
+                    (_, reason) => FetchError::Unverified { object: format!("commit {id}"), reason },
                 });
             }
             Kind::Tree | Kind::Blob => break,
         }
     }
-    Err(unreadable(id, "it leads to no commit"))
+    Err(unreadable(id, "it does not point to a commit"))
 }
 
-fn unreadable(id: ObjectId, why: &str) -> FetchError {
-    FetchError::Unverified { object: format!("object {id}"), why: Distrust::Bad(why.to_owned()) }
+fn unreadable(id: ObjectId, reason: &str) -> FetchError {
+    FetchError::Unverified { object: format!("object {id}"), reason: Distrust::Bad(reason.to_owned()) }
 }
 
 #[cfg(test)]
@@ -236,7 +240,7 @@ fn unreadable(id: ObjectId, why: &str) -> FetchError {
 mod tests {
     use super::*;
 
-    /// Some time at which all of the keys were good, and one at which Ada's had expired.
+    /// All test keys are valid at `NOW`. Ada's key has expired at `LATER`.
     const NOW: i64 = 1_735_700_000;
     const LATER: i64 = 1_800_000_000;
 
@@ -267,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn what_git_signed_is_good_with_its_key() {
+    fn accepts_signatures_made_by_git() {
         for (key, raw) in [
             (ADA, signed!("gpg-ada.commit")),
             (RSA, signed!("gpg-rsa.commit")),
@@ -286,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn another_key_is_unknown_and_named() {
+    fn rejects_and_names_an_unknown_key() {
         let fingerprint = "8e05f0bb0eb889e087014393cf56bc9c58339369".to_owned();
         let unknown = Err(Distrust::UnknownKey(fingerprint));
         assert_eq!(judge(&[RSA, SIGNER].concat(), signed!("gpg-ada.commit"), NOW), unknown);
@@ -297,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_changed_after_it_was_signed_is_bad() {
+    fn rejects_tampered_objects() {
         for (key, raw) in [
             (ADA, signed!("gpg-ada.commit")),
             (RSA, signed!("gpg-rsa.commit")),
@@ -305,8 +309,8 @@ mod tests {
             (SIGNER, signed!("ssh.tag")),
         ] {
             let changed = String::from_utf8(raw.to_vec()).unwrap().replace("Ada <ada", "Eve <eve");
-            let judged = judge(key, changed.as_bytes(), NOW);
-            assert!(matches!(judged, Err(Distrust::Bad(_))), "{judged:?}");
+            let result = judge(key, changed.as_bytes(), NOW);
+            assert!(matches!(result, Err(Distrust::Bad(_))), "{result:?}");
         }
         let raw = String::from_utf8(signed!("gpg-ada.commit").to_vec()).unwrap();
         let hidden = raw.replace("\n\nsign", "\nx-more gpgsig\n more\n\nsign");
@@ -320,47 +324,47 @@ mod tests {
     }
 
     #[test]
-    fn unsigned_expired_and_revoked() {
+    fn rejects_unsigned_expired_and_revoked() {
         assert_eq!(judge(SIGNER, signed!("unsigned.commit"), NOW), Err(Distrust::Unsigned));
         let expired = judge(ADA, signed!("gpg-ada.commit"), LATER);
         assert!(matches!(expired, Err(Distrust::Expired(_))), "{expired:?}");
         let revoked = judge(REVOKED, signed!("gpg-gone.commit"), NOW);
         assert!(matches!(revoked, Err(Distrust::Revoked(_))), "{revoked:?}");
-        // A key that stands there twice, as it was before and with its revocation.
+        // The key is listed twice, with and without its revocation.
         for keys in [[GONE, REVOKED], [REVOKED, GONE]] {
             let revoked = judge(&keys.concat(), signed!("gpg-gone.commit"), NOW);
             assert!(matches!(revoked, Err(Distrust::Revoked(_))), "{revoked:?}");
         }
-        // Signed in what is still to come.
+        // The signature is dated in the future.
         let early = judge(RSA, signed!("gpg-rsa.commit"), 1_700_000_000);
         assert!(matches!(early, Err(Distrust::Bad(_))), "{early:?}");
     }
 
     #[test]
-    fn a_line_of_allowed_signers_says_for_what_and_when() {
+    fn honours_allowed_signers_options() {
         let key = SIGNER.trim();
         let line = |options: &str| format!("ada@example.com,*@example.org {options} {key}");
         for options in ["", "namespaces=\"file,git\"", "valid-after=\"20240101\",valid-before=\"20240103Z\""] {
             assert_eq!(judge(&line(options), signed!("ssh-ed25519.commit"), NOW), Ok(()), "{options}");
         }
         for options in ["valid-before=\"20240102030405\"", "valid-after=\"202401020305\""] {
-            let judged = judge(&line(options), signed!("ssh-ed25519.commit"), NOW);
-            assert!(matches!(judged, Err(Distrust::Expired(_))), "{options}: {judged:?}");
+            let result = judge(&line(options), signed!("ssh-ed25519.commit"), NOW);
+            assert!(matches!(result, Err(Distrust::Expired(_))), "{options}: {result:?}");
         }
-        let judged = judge(&line("namespaces=file"), signed!("ssh-ed25519.commit"), NOW);
-        assert!(matches!(judged, Err(Distrust::UnknownKey(_))), "{judged:?}");
-        for (options, word) in [
+        let result = judge(&line("namespaces=file"), signed!("ssh-ed25519.commit"), NOW);
+        assert!(matches!(result, Err(Distrust::UnknownKey(_))), "{result:?}");
+        for (options, expected) in [
             ("cert-authority", "cert-authority"),
             ("valid-after=soon", "valid-after"),
             ("verify-required", "verify-required"),
         ] {
             let error = Keys::default().add(&line(options)).unwrap_err();
-            assert!(error.starts_with("line 1: ") && error.contains(word), "{error}");
+            assert!(error.starts_with("line 1: ") && error.contains(expected), "{error}");
         }
     }
 
     #[test]
-    fn what_is_no_key_is_said_with_its_line() {
+    fn reports_invalid_keys_with_their_line() {
         for (text, expected) in [
             ("# keys\n\nhello", "line 3: "),
             ("-----BEGIN PGP PUBLIC KEY BLOCK-----\n\nabc\n-----END PGP PUBLIC KEY BLOCK-----", "line 1: "),

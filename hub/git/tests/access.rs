@@ -1,4 +1,4 @@
-//! Every way to be let in: tokens, private CAs, client certificates, ssh.
+//! Authentication and sandboxing: tokens, private CAs, client certificates and SSH.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -21,7 +21,7 @@ use tempfile::TempDir;
 const TOKEN: &str = "Basic eC1hY2Nlc3MtdG9rZW46czNjcmV0";
 /// `me:s3cret`.
 const USER: &str = "Basic bWU6czNjcmV0";
-/// A key pair made for these tests alone.
+/// A key used only by these tests.
 const KEY: &str = include_str!("keys/signer");
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);
@@ -37,15 +37,15 @@ impl Authority {
         self.0.pem()
     }
 
-    /// A certificate for a name, and its key.
+    /// Issues a certificate and key for a name.
     fn issue(&self, name: &str) -> (rcgen::Certificate, KeyPair) {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         (params.signed_by(&key, &self.0).unwrap(), key)
     }
 
-    /// Serves over TLS, to all or to those with a certificate of `clients`.
-    fn serve(&self, answer: Answer, clients: Option<&Self>) -> SocketAddr {
+    /// Serves over TLS. With `clients`, requires a client certificate from that CA.
+    fn serve(&self, behavior: Answer, clients: Option<&Self>) -> SocketAddr {
         let (certificate, key) = self.issue("localhost");
         let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -62,15 +62,15 @@ impl Authority {
             }
         };
         let config = Arc::new(config.with_single_cert(vec![certificate.der().clone()], key).unwrap());
-        serve_over(answer, move |tcp| {
+        serve_over(behavior, move |tcp| {
             let session = rustls::ServerConnection::new(Arc::clone(&config)).ok()?;
             Some(Box::new(rustls::StreamOwned::new(session, tcp)))
         })
     }
 }
 
-fn git(repo: &Repo, asks: Option<&'static str>) -> Answer {
-    Answer::Git { root: repo.path().to_owned(), asks }
+fn git(repo: &Repo, authorization: Option<&'static str>) -> Answer {
+    Answer::Git { root: repo.path().to_owned(), asks: authorization }
 }
 
 fn over_https(address: SocketAddr) -> Mirror {
@@ -86,7 +86,7 @@ async fn https_with_a_token_and_a_private_ca() {
     let ca = authority.pem();
     mirror.folder(&[("token", "s3cret"), ("ca.pem", &ca)]);
     assert_eq!(fetch(&mirror.source).await.unwrap().commit, head);
-    // What is rotated works at once.
+    // Rotated credentials take effect immediately.
     mirror.folder(&[("token", "wr0ng"), ("ca.crt", &ca)]);
     let error = fetch(&mirror.source).await.unwrap_err();
     assert!(matches!(error, FetchError::Refused { .. }) && !error.to_string().contains("wr0ng"), "{error}");
@@ -94,13 +94,13 @@ async fn https_with_a_token_and_a_private_ca() {
     let error = fetch(&mirror.source).await.unwrap_err();
     assert!(matches!(error, FetchError::Refused { .. }), "{error}");
 
-    // The system's CAs, where the source names none.
+    // Without ca.pem, the system's CAs are used.
     let file = mirror.dir.path().join("ca.pem");
     fs::write(&file, &ca).unwrap();
     mirror.credentials("s3cret");
     let trusting = fetcher().env("SSL_CERT_FILE", &file);
     assert_eq!(trusting.fetch(&mirror.source).await.unwrap().commit, head);
-    // Folders, with files that are named by a hash.
+    // SSL_CERT_DIR lists folders of certificates named by hash.
     let folder = mirror.dir.path().join("certificates");
     fs::create_dir(&folder).unwrap();
     fs::write(folder.join("0123abcd.0"), &ca).unwrap();
@@ -109,13 +109,12 @@ async fn https_with_a_token_and_a_private_ca() {
     assert_eq!(trusting.fetch(&mirror.source).await.unwrap().commit, head);
 }
 
-/// A server that is let answer for a while must not get what is meant for the one that was named.
 #[tokio::test]
-async fn a_redirect_is_not_followed_and_another_server_learns_no_login() {
+async fn redirects_are_not_followed_and_leak_no_credentials() {
     let (authority, logins) = (Authority::new(), Arc::new(Mutex::new(Vec::new())));
-    let nosy = authority.serve(Answer::Nosy(Arc::clone(&logins)), None);
+    let recorder = authority.serve(Answer::Nosy(Arc::clone(&logins)), None);
     let ca = authority.pem();
-    let to = format!("https://localhost:{}", nosy.port());
+    let to = format!("https://localhost:{}", recorder.port());
     let over_tls = over_https(authority.serve(Answer::Elsewhere(to.clone()), None));
     let plain = Mirror::of(&format!("http://{}/.git", serve(Answer::Elsewhere(to.clone()))), "main");
     for mut mirror in [over_tls, plain] {
@@ -132,11 +131,11 @@ async fn a_redirect_is_not_followed_and_another_server_learns_no_login() {
             assert_eq!(error, expected, "{error}");
         }
     }
-    assert_eq!(*logins.lock().unwrap(), [""; 0], "nobody was asked there");
+    assert_eq!(*logins.lock().unwrap(), [""; 0], "the redirect target got no request");
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_ca_is_not_trusted_and_learns_nothing() {
+async fn rejects_a_server_certificate_from_another_ca() {
     let repo = Repo::new();
     let head = repo.commit("a.yaml", "one");
     let (authority, other) = (Authority::new(), Authority::new());
@@ -148,7 +147,7 @@ async fn a_certificate_of_another_ca_is_not_trusted_and_learns_nothing() {
     let error = fetch(&mirror.source).await.unwrap_err();
     assert!(matches!(error, FetchError::Untrusted { .. }), "{error}");
     assert!(error.to_string().contains("ca.pem") && !error.to_string().contains("s3cret"), "{error}");
-    // The CA of the source alone counts, whatever the system trusts.
+    // With ca.pem, the system's CAs are ignored.
     let file = mirror.dir.path().join("ca.pem");
     fs::write(&file, authority.pem()).unwrap();
     let trusting = fetcher().env("SSL_CERT_FILE", &file);
@@ -160,7 +159,7 @@ async fn a_certificate_of_another_ca_is_not_trusted_and_learns_nothing() {
 }
 
 #[tokio::test]
-async fn a_client_certificate_is_shown() {
+async fn presents_a_client_certificate() {
     let repo = Repo::new();
     let head = repo.commit("a.yaml", "one");
     let (authority, clients, others) = (Authority::new(), Authority::new(), Authority::new());
@@ -184,7 +183,7 @@ async fn a_client_certificate_is_shown() {
 }
 
 #[tokio::test]
-async fn a_bearer_token_goes_with_every_request() {
+async fn sends_a_bearer_token_with_every_request() {
     let repo = Repo::new();
     let head = repo.commit("a.yaml", "one");
     let authority = Authority::new();
@@ -202,7 +201,7 @@ async fn a_bearer_token_goes_with_every_request() {
 }
 
 #[tokio::test]
-async fn credentials_that_everyone_may_read_are_refused() {
+async fn rejects_world_readable_credentials() {
     let repo = Repo::new();
     repo.commit("a.yaml", "one");
     let mut mirror = Mirror::of(&format!("http://{}/.git", serve(git(&repo, Some(TOKEN)))), "main");
@@ -213,7 +212,7 @@ async fn credentials_that_everyone_may_read_are_refused() {
     assert!(error.contains("chmod") && error.contains("credentials/token"), "{error}");
 }
 
-/// A program called ssh that notes what it was started with, and then does what `then` says.
+/// A fake ssh that records its arguments, environment and key, then runs the script `then`.
 struct FakeSsh(TempDir);
 
 impl FakeSsh {
@@ -246,7 +245,7 @@ done
     }
 }
 
-/// A copy of a repository where a fake ssh, which may touch nothing else, can serve it.
+/// Copies a repository into the mirror's directory, the only place that the sandboxed fake ssh can read.
 fn served(repo: &Repo, mirror: &Mirror) -> String {
     let path = mirror.source.dir.join("served").to_str().unwrap().to_owned();
     if !Path::new(&path).exists() {
@@ -256,7 +255,7 @@ fn served(repo: &Repo, mirror: &Mirror) -> String {
     format!("exec git-upload-pack '{path}'")
 }
 
-/// What the fake ssh noted.
+/// Reads a file that the fake ssh recorded.
 fn noted(mirror: &Mirror, name: &str) -> String {
     fs::read_to_string(mirror.source.dir.join(name)).unwrap()
 }
@@ -313,7 +312,7 @@ async fn ssh_without_known_hosts_is_refused_before_anything_is_sent() {
 }
 
 #[tokio::test]
-async fn a_wrong_key_and_a_wrong_host_are_told_apart() {
+async fn distinguishes_ssh_failures() {
     let repo = Repo::new();
     let head = repo.commit("a.yaml", "one");
     let mirror = over_ssh(repo.path());
@@ -336,7 +335,7 @@ async fn a_wrong_key_and_a_wrong_host_are_told_apart() {
 }
 
 #[tokio::test]
-async fn an_ssh_that_hangs_ends_with_the_deadline() {
+async fn a_hanging_ssh_is_killed_at_the_timeout() {
     let repo = Repo::new();
     repo.commit("a.yaml", "one");
     let ssh = FakeSsh::new("echo $$ >pid; exec sleep 600");
@@ -356,9 +355,8 @@ async fn an_ssh_that_hangs_ends_with_the_deadline() {
     panic!("ssh still runs: {status}");
 }
 
-/// What a server could make the process do that reads its answers.
 #[tokio::test]
-async fn the_process_that_fetches_reads_and_writes_its_own() {
+async fn the_fetch_process_is_confined_to_its_mirror() {
     let repo = Repo::new();
     repo.commit("a.yaml", "one");
     let elsewhere = tempfile::tempdir().unwrap();
@@ -370,13 +368,13 @@ async fn the_process_that_fetches_reads_and_writes_its_own() {
     assert!(ssh.fetcher().fetch(&mirror.source).await.is_err());
     assert_eq!(noted(&mirror, "tried"), "done\n");
     // Landlock came with Linux 5.13.
-    assert_eq!(noted(&mirror, "stolen"), "", "what is not the source's cannot be read");
+    assert_eq!(noted(&mirror, "stolen"), "", "files outside the mirror are unreadable");
     assert!(!target.exists(), "nothing is written outside the mirror");
 }
 
-/// A repository of this machine may lead anywhere, but not to the hub's keys.
+/// A local source may read most of the file system, but not the hub's keys.
 #[tokio::test]
-async fn the_hubs_directory_is_closed_to_the_process_that_fetches() {
+async fn the_fetch_process_cannot_read_the_hub_directory() {
     let repo = Repo::new();
     repo.commit("a.yaml", "one");
     let mirror = Mirror::main(&repo);

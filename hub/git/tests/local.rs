@@ -1,4 +1,4 @@
-//! Sources on this machine: what is followed, what is found, what is said where nothing is.
+//! Local sources: refs, force-pushes, error messages and mirror recovery.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -104,7 +104,7 @@ async fn a_shallow_clone_is_followed() {
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_said() {
+async fn reports_a_missing_repository_or_ref() {
     let repo = Repo::new();
     let mirror = Mirror::main(&repo);
     let url = repo.path().display().to_string();
@@ -127,11 +127,11 @@ async fn what_is_not_there_is_said() {
     }
     repo.git(&["tag", "blob", &repo.git(&["rev-parse", "HEAD:a.yaml"])]);
     let error = fetch(&Mirror::of(&url, "blob").source).await.unwrap_err().to_string();
-    assert!(error.contains("no commit"), "{error}");
+    assert!(error.contains("does not point to a complete commit"), "{error}");
 }
 
 #[tokio::test]
-async fn a_forced_push_is_no_descendant() {
+async fn a_force_push_is_not_a_descendant() {
     let repo = Repo::new();
     let base = repo.commit("a.yaml", "base");
     let old = repo.commit("a.yaml", "old");
@@ -147,7 +147,7 @@ async fn a_forced_push_is_no_descendant() {
     assert_eq!(is_descendant(dir, &new, &new).await, Ok(true));
     assert_eq!(is_descendant(dir, &new, &base).await, Ok(false));
     let tree = read(dir, &old, "", |_, _| true).await.unwrap();
-    assert_eq!(tree.snapshot.files.len(), 1, "what was accepted can still be read");
+    assert_eq!(tree.snapshot.files.len(), 1, "the accepted commit is still readable");
 
     repo.git(&["checkout", "-q", "--orphan", "other"]);
     let orphan = repo.commit("a.yaml", "orphan");
@@ -160,13 +160,13 @@ async fn a_forced_push_is_no_descendant() {
 }
 
 #[tokio::test]
-async fn what_a_killed_child_left_is_put_right() {
+async fn cleans_up_after_a_killed_child() {
     let repo = Repo::new();
     repo.commit("a.yaml", "one");
     let mirror = Mirror::main(&repo);
     fetch(&mirror.source).await.unwrap();
-    for left in ["refs/drover/head.lock", "shallow.lock", "packed-refs.lock", "objects/pack/tmp_pack_x"] {
-        fs::write(mirror.git_dir().join(left), "").unwrap();
+    for leftover in ["refs/drover/head.lock", "shallow.lock", "packed-refs.lock", "objects/pack/tmp_pack_x"] {
+        fs::write(mirror.git_dir().join(leftover), "").unwrap();
     }
     let second = repo.commit("a.yaml", "two");
     assert_eq!(fetch(&mirror.source).await, Ok(changed(&second)));
@@ -174,7 +174,7 @@ async fn what_a_killed_child_left_is_put_right() {
 }
 
 #[tokio::test]
-async fn a_broken_mirror_is_made_anew() {
+async fn a_broken_mirror_is_recreated() {
     let repo = Repo::new();
     let head = repo.commit("a.yaml", "one");
     let mirror = Mirror::main(&repo);

@@ -1,8 +1,8 @@
 //! The integration tests of this crate, in one binary so that they are linked once.
 
 mod access;
-mod bad;
 mod common;
+mod faults;
 mod hosts;
 mod local;
 mod read;

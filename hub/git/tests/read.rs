@@ -1,4 +1,4 @@
-//! A commit's tree as a value.
+//! Reading commits into snapshots, and the limits that apply.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -65,7 +65,7 @@ async fn paths_modes_ids_and_wanted_bytes() {
 }
 
 #[tokio::test]
-async fn submodules_have_a_line() {
+async fn submodules_record_their_line_in_gitmodules() {
     let repo = Repo::new();
     let head = repo.commit("fleet/a.yaml", "a: 1\n");
     let entry = format!("160000,{head},fleet/vendor");
@@ -109,7 +109,7 @@ async fn a_snapshot_is_filled_without_another_walk() {
 }
 
 #[tokio::test]
-async fn a_repository_of_this_machine_is_read_where_it_lies() {
+async fn reads_a_local_repository_in_place() {
     let repo = Repo::new();
     let first = repo.commit("a.yaml", "one");
     repo.git(&["tag", "-a", "v1", "-m", "annotated"]);
@@ -144,7 +144,7 @@ async fn a_repository_of_this_machine_is_read_where_it_lies() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_read_is_a_defect_and_the_rest_is_read() {
+async fn an_unreadable_file_is_a_defect_and_the_rest_is_read() {
     let repo = Repo::new();
     repo.write("large.yaml", &"x".repeat(limits::FILE_BYTES_MAX + 1));
     repo.write("just.yaml", &"x".repeat(limits::FILE_BYTES_MAX));
@@ -153,11 +153,11 @@ async fn what_cannot_be_read_is_a_defect_and_the_rest_is_read() {
     repo.commit(&long.join("/"), "x");
     let (mirror, head) = fetched(&repo).await;
     let tree = read(&mirror.source.dir, &head, "", |_, _| true).await.unwrap();
-    let said: Vec<_> = tree.defects.iter().map(|d| format!("{}: {}", d.file, d.message)).collect();
-    assert_eq!(said.len(), 1, "{said:?}");
+    let messages: Vec<_> = tree.defects.iter().map(|d| format!("{}: {}", d.file, d.message)).collect();
+    assert_eq!(messages.len(), 1, "{messages:?}");
     let large = format!("large.yaml: the file has {} bytes", limits::FILE_BYTES_MAX + 1);
-    assert!(said[0].starts_with(&large), "{said:?}");
-    // A bundle that has one of these below its path must know.
+    assert!(messages[0].starts_with(&large), "{messages:?}");
+    // Invalid paths stay in the snapshot, so that a bundle containing one can report it.
     let (unnamed, named): (Vec<_>, Vec<_>) = tree.snapshot.files.iter().partition(|(_, f)| f.mode == Mode::Unnamed);
     let unnamed: Vec<_> = unnamed.into_iter().map(|(path, _)| path).collect();
     assert_eq!(unnamed.len(), 2, "{unnamed:?}");
@@ -166,9 +166,9 @@ async fn what_cannot_be_read_is_a_defect_and_the_rest_is_read() {
     assert!(tree.snapshot.read("large.yaml").is_none() && tree.snapshot.read("just.yaml").is_some());
 }
 
-/// A tree that holds one tree many times, level upon level: few objects, endless paths.
+/// Nested references to one tree: few objects, but exponentially many paths.
 #[tokio::test]
-async fn a_tree_that_multiplies_itself_meets_the_limit() {
+async fn an_exponential_tree_hits_the_path_limit() {
     for leaf in [true, false] {
         let repo = Repo::new();
         repo.commit("a.yaml", "x");
@@ -194,9 +194,9 @@ async fn a_tree_that_multiplies_itself_meets_the_limit() {
     }
 }
 
-/// One object under many paths: a few kilobytes in Git, and gigabytes in memory.
+/// One blob under many paths takes kilobytes in Git and could take gigabytes in memory.
 #[tokio::test]
-async fn declarations_meet_a_limit_together_and_equal_ones_are_read_once() {
+async fn declarations_share_a_size_budget_and_equal_ones_are_read_once() {
     let repo = Repo::new();
     repo.write("0/drover.yaml", &" ".repeat(limits::DECLARATION_BYTES_MAX + 1));
     for n in 100..200 {
@@ -207,10 +207,10 @@ async fn declarations_meet_a_limit_together_and_equal_ones_are_read_once() {
     let tree = read(&mirror.source.dir, &head, "", |_, _| true).await.unwrap();
     let files = &tree.snapshot.files;
     assert!(tree.snapshot.read("0/drover.yaml").is_none());
-    assert!(tree.snapshot.read("small/drover.yaml").is_some(), "what has room is read");
-    let held: Vec<_> = (100..200).filter_map(|n| files[&format!("{n}/drover.yaml")].bytes.as_ref()).collect();
-    assert_eq!(held.len(), limits::DECLARATIONS_BYTES_MAX / limits::DECLARATION_BYTES_MAX);
-    assert!(held.iter().all(|bytes| Arc::ptr_eq(bytes, held[0])));
+    assert!(tree.snapshot.read("small/drover.yaml").is_some(), "a file within the remaining budget is read");
+    let contents: Vec<_> = (100..200).filter_map(|n| files[&format!("{n}/drover.yaml")].bytes.as_ref()).collect();
+    assert_eq!(contents.len(), limits::DECLARATIONS_BYTES_MAX / limits::DECLARATION_BYTES_MAX);
+    assert!(contents.iter().all(|bytes| Arc::ptr_eq(bytes, contents[0])));
 
     let mut filled = read(&mirror.source.dir, &head, "", |_, _| false).await.unwrap().snapshot;
     let paths = ["100/drover.yaml", "101/drover.yaml", "absent"];
@@ -222,7 +222,7 @@ async fn declarations_meet_a_limit_together_and_equal_ones_are_read_once() {
     assert!(one.is_some() && Arc::ptr_eq(one.unwrap(), other.unwrap()));
 }
 
-/// What stands in a commit and its trees is not read before it is known to be of a sane size.
+/// Sizes are checked in the object header, before the object is read.
 #[tokio::test]
 async fn a_huge_commit_or_tree_is_refused_by_its_header() {
     let repo = Repo::new();

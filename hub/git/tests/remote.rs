@@ -1,4 +1,4 @@
-//! Sources on servers: credentials, history, and servers that misbehave.
+//! Remote sources: credentials, shallow history and invalid responses.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -15,12 +15,12 @@ use hub_git::{FetchError, is_descendant, read};
 const TOKEN: &str = "Basic eC1hY2Nlc3MtdG9rZW46czNjcmV0";
 const USER: &str = "Basic bWU6czNjcmV0";
 
-fn git(repo: &Repo, asks: Option<&'static str>) -> Answer {
-    Answer::Git { root: repo.path().to_owned(), asks }
+fn git(repo: &Repo, authorization: Option<&'static str>) -> Answer {
+    Answer::Git { root: repo.path().to_owned(), asks: authorization }
 }
 
-fn over_http(answer: Answer) -> Mirror {
-    Mirror::of(&format!("http://{}/.git", serve(answer)), "main")
+fn over_http(behavior: Answer) -> Mirror {
+    Mirror::of(&format!("http://{}/.git", serve(behavior)), "main")
 }
 
 #[tokio::test]
@@ -41,7 +41,7 @@ async fn a_branch_is_followed_over_http() {
     assert_eq!(fetch(&by_id.source).await.unwrap().commit, first);
     by_id.source.reference = "absent".to_owned();
     let error = fetch(&by_id.source).await.unwrap_err().to_string();
-    assert!(error.ends_with("there are main"), "{error}");
+    assert!(error.ends_with("existing branches include main"), "{error}");
     let nowhere = Mirror::of(&mirror.source.url.replace(".git", "absent"), "main");
     assert!(matches!(fetch(&nowhere.source).await, Err(FetchError::NotARepository { .. })));
 }
@@ -50,10 +50,10 @@ async fn a_branch_is_followed_over_http() {
 async fn a_token_is_needed_and_never_shown() {
     let repo = Repo::new();
     let head = repo.commit("a.yaml", "one");
-    for (asks, good, bad) in [(TOKEN, "s3cret\n", "wr0ng"), (USER, "me:s3cret", "you:s3cret")] {
-        let mut mirror = over_http(git(&repo, Some(asks)));
+    for (authorization, good, bad) in [(TOKEN, "s3cret\n", "wr0ng"), (USER, "me:s3cret", "you:s3cret")] {
+        let mut mirror = over_http(git(&repo, Some(authorization)));
         let none = fetch(&mirror.source).await.unwrap_err();
-        assert!(matches!(none, FetchError::Refused { .. }) && none.to_string().contains("give a token"), "{none}");
+        assert!(matches!(none, FetchError::Refused { .. }) && none.to_string().contains("add a token"), "{none}");
         mirror.credentials(bad);
         let wrong = fetch(&mirror.source).await.unwrap_err();
         assert!(matches!(wrong, FetchError::Refused { .. }), "{wrong}");
@@ -70,8 +70,8 @@ async fn history_is_fetched_only_as_far_as_it_is_needed() {
     for n in 0..130 {
         commits.push(repo.commit("a.yaml", &n.to_string()));
     }
-    let answer = git(&repo, None);
-    let mut mirror = over_http(answer.clone());
+    let behavior = git(&repo, None);
+    let mut mirror = over_http(behavior.clone());
     let head = fetch(&mirror.source).await.unwrap().commit;
     assert!(mirror.git_dir().join("shallow").exists(), "the first fetch is shallow");
     assert_eq!(count(&mirror), 1);
@@ -89,12 +89,12 @@ async fn history_is_fetched_only_as_far_as_it_is_needed() {
 
     repo.git(&["reset", "-q", "--hard", &commits[90]]);
     let rewound = repo.commit("a.yaml", "rewound");
-    let mut fresh = over_http(answer);
+    let mut fresh = over_http(behavior);
     fresh.source.accepted = Some(head.clone());
     assert_eq!(fetch(&fresh.source).await.unwrap().commit, rewound);
     assert_eq!(is_descendant(&fresh.source.dir, &head, &rewound).await, Ok(false));
     let kept = read(&fresh.source.dir, &head, "", |_, _| true).await;
-    assert!(kept.is_ok(), "what was accepted is brought as well");
+    assert!(kept.is_ok(), "the accepted commit is fetched too");
     fresh.source.accepted = Some("0123456789012345678901234567890123456789".to_owned());
     assert_eq!(fetch(&fresh.source).await.unwrap().commit, rewound);
     mirror.source.accepted = Some(head.clone());
@@ -102,12 +102,11 @@ async fn history_is_fetched_only_as_far_as_it_is_needed() {
     assert_eq!(is_descendant(&mirror.source.dir, &head, &rewound).await, Ok(false));
 }
 
-/// A server that never had the old head, or forgot it, has nothing in common with the mirror: it
-/// would send all that it has.
+/// A server that no longer has the old head shares nothing with the mirror, and would send its whole history.
 #[tokio::test]
-async fn a_forced_push_of_one_commit_brings_no_whole_history() {
+async fn a_force_push_does_not_fetch_the_whole_history() {
     let repo = Repo::new();
-    // More than the steps back before it is clear that the old head is in none of them.
+    // More commits than the first search depth.
     for n in 0..200 {
         repo.commit("a.yaml", &n.to_string());
     }
@@ -121,15 +120,15 @@ async fn a_forced_push_of_one_commit_brings_no_whole_history() {
         assert_eq!(fetch(&mirror.source).await.unwrap().commit, repo.head());
         assert!(count(&mirror) < 10, "{} commits", count(&mirror));
     }
-    // As far as it takes to know.
+    // With an accepted head, history is fetched until ancestry is known.
     mirror.source.accepted = Some(old.clone());
     assert_eq!(fetch(&mirror.source).await.unwrap().commit, repo.head());
     assert_eq!(is_descendant(&mirror.source.dir, &old, &repo.head()).await, Ok(false));
 }
 
-/// What a merge or a few commits at once bring is seen without a further question.
+/// The initial depth covers a merge or a few commits, so no deepening is needed.
 #[tokio::test]
-async fn a_push_is_fetched_at_once() {
+async fn an_ordinary_push_needs_one_fetch() {
     let repo = Repo::new();
     for n in 0..20 {
         repo.commit("a.yaml", &n.to_string());
@@ -148,13 +147,13 @@ async fn a_push_is_fetched_at_once() {
     }
 }
 
-/// Commits that a mirror holds.
+/// Counts the commits in a mirror.
 fn count(mirror: &Mirror) -> usize {
     common::git(&mirror.git_dir(), &["rev-list", "--count", "refs/drover/head"]).parse().unwrap()
 }
 
 #[tokio::test]
-async fn a_server_that_hangs_meets_the_deadline_and_leaves_nothing() {
+async fn a_hanging_server_times_out_and_the_next_fetch_works() {
     let mirror = over_http(Answer::Hang);
     let start = Instant::now();
     let error = fetcher().deadline(Duration::from_millis(700)).fetch(&mirror.source).await.unwrap_err();
@@ -169,8 +168,8 @@ async fn a_server_that_hangs_meets_the_deadline_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn nonsense_is_a_clean_error() {
-    let answers: [&[u8]; 7] = [
+async fn invalid_responses_give_clean_errors() {
+    let responses: [&[u8]; 7] = [
         b"",
         b"\x00\xff\xfe garbage",
         b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n<html>hello</html>",
@@ -179,21 +178,21 @@ async fn nonsense_is_a_clean_error() {
         b"HTTP/1.1 200 OK\r\nContent-Type: application/x-git-upload-pack-advertisement\r\nConnection: close\r\n\r\n001e# service=git-upload-pack\n0000000eversion 2\nffffx",
         b"HTTP/1.1 200 OK\r\nContent-Type: application/x-git-upload-pack-advertisement\r\nContent-Length: 900\r\nConnection: close\r\n\r\n001e# service=git-upload-pack\n0000",
     ];
-    for answer in answers {
-        let mirror = over_http(Answer::Bytes(answer));
+    for behavior in responses {
+        let mirror = over_http(Answer::Bytes(behavior));
         let error = fetcher().deadline(Duration::from_secs(60)).fetch(&mirror.source).await.unwrap_err();
         let text = error.to_string();
         assert!(text.contains(&mirror.source.url), "{text}");
         assert!(!matches!(error, FetchError::Deadline { .. } | FetchError::Refused { .. }), "{text}");
     }
-    // Nobody listens on the port of a listener that was closed.
+    // Nothing listens on the port of a closed listener.
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let error = fetch(&Mirror::of(&format!("http://{closed}/x"), "main").source).await.unwrap_err();
     assert!(matches!(error, FetchError::Unreachable { .. }), "{error}");
 }
 
 #[tokio::test]
-async fn a_child_that_dies_is_told() {
+async fn reports_a_crashed_child() {
     let mirror = over_http(Answer::Hang);
     let dies = hub_git::Fetcher::new("/bin/sh", ["-c", "echo broken >&2; exit 7"]);
     let error = dies.fetch(&mirror.source).await.unwrap_err().to_string();
@@ -201,7 +200,7 @@ async fn a_child_that_dies_is_told() {
 }
 
 #[test]
-fn the_child_ends_with_its_parent() {
+fn the_child_exits_with_its_parent() {
     let mirror = over_http(Answer::Hang);
     std::fs::create_dir_all(&mirror.source.dir).unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap())
@@ -218,7 +217,7 @@ fn the_child_ends_with_its_parent() {
         mirror.source.dir.display()
     );
     writeln!(stdin, "{request}").unwrap();
-    // As the kernel does when the parent is killed.
+    // Closing stdin imitates the parent being killed.
     drop(stdin);
     assert_eq!(child.wait().unwrap().code(), Some(3));
 }

@@ -1,5 +1,4 @@
-//! Sources whose head must be signed: what is not, is never read. The commits and tags below were
-//! made by Git with ssh-keygen and gpg.
+//! Sources that require a signed head. The commits and tags used here were made by Git with ssh-keygen and gpg.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -11,7 +10,7 @@ use hub_git::{Distrust, FetchError, Signers};
 const SIGNER: &str = include_str!("keys/signer.pub");
 const RSA: &str = include_str!("signed/rsa.asc");
 
-/// Lets a ref name an object that was signed elsewhere, and gives its id.
+/// Imports a pre-signed object, points a ref at it and returns its id.
 fn put(repo: &Repo, kind: &str, file: &str, reference: &str) -> String {
     let file = format!("{}/tests/signed/{file}", env!("CARGO_MANIFEST_DIR"));
     let id = repo.git(&["hash-object", "-t", kind, "-w", &file]);
@@ -41,11 +40,11 @@ async fn only_a_signed_head_is_followed() {
     assert!(fetch(&mirror.source).await.unwrap().unchanged);
     mirror.source.accepted = Some(signed.clone());
 
-    // However often it is looked at, and though it lies in the mirror by now.
+    // An unsigned head is rejected at every fetch, even once it is in the mirror.
     let unsigned = git(repo.path(), &["commit-tree", "-p", &signed, "-m", "x", "main^{tree}"]);
     repo.git(&["update-ref", "refs/heads/main", &unsigned]);
     for _ in 0..2 {
-        let expected = FetchError::Unverified { object: format!("commit {unsigned}"), why: Distrust::Unsigned };
+        let expected = FetchError::Unverified { object: format!("commit {unsigned}"), reason: Distrust::Unsigned };
         assert_eq!(fetch(&mirror.source).await, Err(expected));
         common::still_reads(&mirror, &signed).await;
     }
@@ -58,7 +57,7 @@ async fn only_a_signed_head_is_followed() {
     assert_eq!(fetch(&mirror.source).await.unwrap().commit, other);
     std::fs::write(&file, SIGNER).unwrap();
     let error = fetch(&mirror.source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Unverified { why: Distrust::UnknownKey(_), .. }), "{error}");
+    assert!(matches!(error, FetchError::Unverified { reason: Distrust::UnknownKey(_), .. }), "{error}");
     assert!(error.to_string().contains("79350c80f95192ba2dbd3b803d649728229f4268"), "{error}");
     std::fs::write(&file, "").unwrap();
     let error = fetch(&mirror.source).await.unwrap_err();
@@ -72,28 +71,28 @@ async fn a_signed_tag_counts_for_its_commit() {
     put(&repo, "tag", "ssh.tag", "refs/tags/v1");
     assert_eq!(fetch(&signed_by(&repo, "v1", SIGNER).source).await.unwrap().commit, commit);
     let error = fetch(&signed_by(&repo, "v1", RSA).source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Unverified { why: Distrust::UnknownKey(_), .. }), "{error}");
+    assert!(matches!(error, FetchError::Unverified { reason: Distrust::UnknownKey(_), .. }), "{error}");
     let error = fetch(&signed_by(&repo, "main", SIGNER).source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Unverified { why: Distrust::Unsigned, .. }), "{error}");
+    assert!(matches!(error, FetchError::Unverified { reason: Distrust::Unsigned, .. }), "{error}");
     // The old release under the name of a new one.
     put(&repo, "tag", "ssh.tag", "refs/tags/v2");
     let error = fetch(&signed_by(&repo, "v2", SIGNER).source).await.unwrap_err();
-    assert!(matches!(error, FetchError::Unverified { why: Distrust::OtherTag(_), .. }), "{error}");
+    assert!(matches!(error, FetchError::Unverified { reason: Distrust::OtherTag(_), .. }), "{error}");
     let signed = put(&repo, "commit", "ssh-ed25519.commit", "refs/heads/main");
     repo.git(&["tag", "-f", "-a", "-m", "not signed itself", "v3", &signed]);
     assert_eq!(fetch(&signed_by(&repo, "v3", SIGNER).source).await.unwrap().commit, signed);
 }
 
-/// Whoever may push tags could give any signed release another name, or put it on a branch.
+/// Otherwise anyone who can push tags could publish an old signed release under a new name or on a branch.
 #[tokio::test]
-async fn a_tag_within_another_or_on_a_branch_counts_for_nothing() {
+async fn a_nested_tag_or_a_tag_on_a_branch_is_not_trusted() {
     let repo = repo();
     let commit = put(&repo, "commit", "unsigned.commit", "refs/heads/main");
     let signed = put(&repo, "tag", "ssh.tag", "refs/tags/v1");
-    let unsigned = Err(FetchError::Unverified { object: format!("commit {commit}"), why: Distrust::Unsigned });
+    let unsigned = Err(FetchError::Unverified { object: format!("commit {commit}"), reason: Distrust::Unsigned });
     repo.git(&["tag", "-a", "-m", "not signed itself", "release", &signed]);
     assert_eq!(fetch(&signed_by(&repo, "release", SIGNER).source).await, unsigned);
-    // Git itself puts no tag on a branch.
+    // Git itself refuses to point a branch at a tag.
     std::fs::write(repo.path().join(".git/refs/heads/release"), format!("{signed}\n")).unwrap();
     repo.git(&["update-ref", "refs/other/release", &signed]);
     for reference in ["refs/heads/release", "refs/other/release", &signed] {
@@ -102,7 +101,7 @@ async fn a_tag_within_another_or_on_a_branch_counts_for_nothing() {
 }
 
 #[tokio::test]
-async fn a_tag_that_was_signed_anew_on_the_same_commit_is_fetched() {
+async fn a_tag_re_signed_on_the_same_commit_is_fetched() {
     let repo = repo();
     let commit = put(&repo, "commit", "unsigned.commit", "refs/heads/main");
     repo.git(&["tag", "-a", "-m", "not signed yet", "v1", &commit]);
@@ -112,7 +111,7 @@ async fn a_tag_that_was_signed_anew_on_the_same_commit_is_fetched() {
     remote.source.url = format!("http://{server}/.git");
     for mirror in [&local, &remote] {
         let error = fetch(&mirror.source).await.unwrap_err();
-        assert!(matches!(error, FetchError::Unverified { why: Distrust::Unsigned, .. }), "{error}");
+        assert!(matches!(error, FetchError::Unverified { reason: Distrust::Unsigned, .. }), "{error}");
     }
     put(&repo, "tag", "ssh.tag", "refs/tags/v1");
     for mirror in [&local, &remote] {

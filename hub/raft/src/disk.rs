@@ -1,4 +1,4 @@
-//! The log's database: what lies in it, how it is made and how it is read.
+//! Creates, opens and reads the redb database that holds the Raft log and its metadata.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -18,19 +18,19 @@ pub(crate) const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 /// Name → record (`format::encode`).
 pub(crate) const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
 
-/// This replica's random id, made with the directory.
+/// This replica's random id, chosen when the directory is created.
 const REPLICA: &str = "replica";
-/// Whether this replica founded its hub (and so is its first voter).
+/// Whether this replica bootstrapped the hub as its first voter.
 const FOUNDER: &str = "founder";
 pub(crate) const VOTE: &str = "vote";
 pub(crate) const COMMITTED: &str = "committed";
 pub(crate) const PURGED: &str = "purged";
 
 const FILE: &str = "log.redb";
-/// The folder of snapshots beside it.
+/// The snapshot folder, next to the database.
 pub(crate) const SNAPSHOTS: &str = "snapshots";
 
-/// The database of one replica, open.
+/// One replica's open database.
 pub(crate) struct Disk {
     pub(crate) path: PathBuf,
     pub(crate) database: Database,
@@ -38,42 +38,35 @@ pub(crate) struct Disk {
     pub(crate) founder: bool,
 }
 
-/// Where the log begins and ends.
+/// The last purged and the last stored log id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Bounds {
     pub(crate) purged: Option<LogId>,
     pub(crate) last: Option<LogId>,
 }
 
-/// Makes the directory of a new replica that founds a hub, with a random id, which it gives. Blocking.
-///
-/// # Errors
-/// Where a replica lives there already, or the disk refuses. After a crash in the middle it can be
-/// called again.
+/// Creates the directory of a hub's first replica and returns its random id. Blocking. Safe to repeat after a crash.
 pub fn found(dir: &Path) -> Result<u64, InitError> {
     make(dir, true, None)
 }
 
-/// As [`found`], for a replica that others will admit to their hub.
-///
-/// # Errors
-/// As [`found`].
+/// Like [`bootstrap`], for a replica that will join an existing hub.
 pub fn join(dir: &Path) -> Result<u64, InitError> {
     make(dir, false, None)
 }
 
-/// What a log begins with, where it is not empty.
+/// The initial state of a restored log.
 pub(crate) struct Beginning<'a> {
-    /// Above every term that there was: a replica of before can lead nobody.
+    /// Higher than every earlier term, so that no earlier replica can become leader.
     pub(crate) term: u64,
-    /// Index of the last entry that the state contains.
+    /// Index of the last entry that the state includes.
     pub(crate) index: u64,
-    /// Replicas that must take no part.
+    /// Replicas that must not rejoin.
     pub(crate) removed: BTreeSet<u64>,
     pub(crate) state: &'a [u8],
 }
 
-pub(crate) fn make(dir: &Path, is_founder: bool, beginning: Option<Beginning<'_>>) -> Result<u64, InitError> {
+pub(crate) fn make(dir: &Path, is_founder: bool, initial: Option<Beginning<'_>>) -> Result<u64, InitError> {
     let id = rand::random_range(1..=u64::MAX);
     let path = dir.join(FILE);
     if path.exists() {
@@ -88,25 +81,25 @@ pub(crate) fn make(dir: &Path, is_founder: bool, beginning: Option<Beginning<'_>
         }
         _ => {}
     }
-    let begins = beginning.as_ref().map(|one| LogIdRecord { term: one.term, node: id, index: one.index });
-    let write = |database| write_first(&database, id, is_founder, begins);
-    let made = builder().create(&fresh).map_err(redb::Error::from).and_then(write);
-    made.map_err(|source| DiskError::database(&fresh, source))?;
-    if let (Some(Beginning { removed, state, .. }), Some(last)) = (beginning, begins) {
+    let first_id = initial.as_ref().map(|one| LogIdRecord { term: one.term, node: id, index: one.index });
+    let write = |database| write_first(&database, id, is_founder, first_id);
+    let created = builder().create(&fresh).map_err(redb::Error::from).and_then(write);
+    created.map_err(|source| DiskError::database(&fresh, source))?;
+    if let (Some(Beginning { removed, state, .. }), Some(last)) = (initial, first_id) {
         snapshot::begin(&dir.join(SNAPSHOTS), last.into(), removed, state)?;
     }
-    // The name appears with everything in it, or not at all.
+    // The rename makes the complete database appear atomically.
     fs::rename(&fresh, &path).map_err(io)?;
     sync_dir(dir)?;
     Ok(id)
 }
 
-/// What a new directory says about its replica.
+/// Writes the metadata of a new replica.
 pub(crate) fn write_first(
     database: &Database,
     id: u64,
     is_founder: bool,
-    begins: Option<LogIdRecord>,
+    first_id: Option<LogIdRecord>,
 ) -> Result<(), redb::Error> {
     let write = database.begin_write()?;
     {
@@ -114,7 +107,7 @@ pub(crate) fn write_first(
         let mut meta = write.open_table(META)?;
         meta.insert(REPLICA, format::encode(&id).as_slice())?;
         meta.insert(FOUNDER, format::encode(&is_founder).as_slice())?;
-        if let Some(last) = begins {
+        if let Some(last) = first_id {
             let vote = VoteRecord::from(Vote::new(last.term, id));
             meta.insert(VOTE, format::encode(&vote).as_slice())?;
             meta.insert(PURGED, format::encode(&last).as_slice())?;
@@ -147,7 +140,7 @@ impl DiskError {
 }
 
 impl Disk {
-    /// Opens what [`init`] made. Blocking.
+    /// Opens an existing database. Blocking.
     pub(crate) fn open(dir: &Path) -> Result<Arc<Self>, OpenError> {
         let path = dir.join(FILE);
         if !path.exists() {
@@ -167,9 +160,9 @@ impl Disk {
         Ok(disk)
     }
 
-    /// An error that names the file and the part.
-    pub(crate) fn damaged(&self, what: impl Into<String>) -> DiskError {
-        DiskError::Damaged { path: self.path.clone(), what: what.into() }
+    /// Builds an error that names the file and the corrupt part.
+    pub(crate) fn damaged(&self, part: impl Into<String>) -> DiskError {
+        DiskError::Damaged { path: self.path.clone(), what: part.into() }
     }
 
     fn failed(&self, source: impl Into<redb::Error>) -> DiskError {
@@ -181,7 +174,7 @@ impl Disk {
         let table = read.open_table(META).map_err(|e| self.failed(e))?;
         let Some(bytes) = table.get(name).map_err(|e| self.failed(e))? else { return Ok(None) };
         let record = format::decode(bytes.value());
-        record.map(Some).map_err(|why| self.damaged(format!("the record {name:?} {why}")))
+        record.map(Some).map_err(|reason| self.damaged(format!("the record {name:?} {reason}")))
     }
 
     pub(crate) fn vote(&self) -> Result<Option<Vote>, DiskError> {
@@ -203,8 +196,7 @@ impl Disk {
         Ok(Bounds { purged, last })
     }
 
-    /// Entries with `start ≤ index ≤ last`, in order, and no more of them (but one) than
-    /// `bytes_max` bytes.
+    /// Reads entries `start..=last` in order, up to `bytes_max` bytes but at least one entry.
     pub(crate) fn entries(&self, start: u64, last: u64, bytes_max: usize) -> Result<Vec<Entry>, DiskError> {
         let read = self.database.begin_read().map_err(|e| self.failed(e))?;
         let table = read.open_table(LOG).map_err(|e| self.failed(e))?;
@@ -222,6 +214,6 @@ impl Disk {
     }
 
     fn entry(&self, index: u64, row: &[u8]) -> Result<Entry, DiskError> {
-        format::decode_entry(index, row).map_err(|why| self.damaged(format!("entry {index} {why}")))
+        format::decode_entry(index, row).map_err(|reason| self.damaged(format!("entry {index} {reason}")))
     }
 }

@@ -1,5 +1,5 @@
-//! The bytes on disk: our own records, each with its version first, so that an update of a
-//! dependency never changes what an older directory means.
+//! The on-disk records. They are Drover's own and start with a version byte, so that upgrading a dependency never
+//! changes how an existing directory is read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,20 +17,19 @@ const KIND_BLANK: u8 = 0;
 const KIND_NORMAL: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 
-/// version, kind, term, node, check
+/// Version, kind, term, node and checksum.
 const ROW_HEAD_BYTES: usize = 1 + 1 + 8 + 8 + CHECK_BYTES;
 const CHECK_BYTES: usize = 8;
 
-/// Bytes that are no record of ours.
+/// A record that cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Malformed {
-    #[error("is of version {0}, and this program knows version {VERSION}")]
+    #[error("has format version {0}, but this program supports version {VERSION}")]
     Version(u8),
-    #[error("is damaged ({0})")]
+    #[error("is corrupt ({0})")]
     Damaged(&'static str),
 }
 
-/// A log id on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LogIdRecord {
     pub(crate) term: u64,
@@ -38,7 +37,6 @@ pub(crate) struct LogIdRecord {
     pub(crate) index: u64,
 }
 
-/// A vote on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VoteRecord {
     term: u64,
@@ -46,7 +44,7 @@ pub(crate) struct VoteRecord {
     committed: bool,
 }
 
-/// A membership on disk: the sets of voters (two while it changes), and every member's address.
+/// The voter sets (two during a membership change) and every member's address.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct MembershipRecord {
     log_id: Option<LogIdRecord>,
@@ -108,16 +106,15 @@ impl From<MembershipRecord> for Membership {
     }
 }
 
-/// A record with its version first.
+/// Encodes a record as a version byte followed by CBOR.
 pub(crate) fn encode<T: Serialize>(record: &T) -> Vec<u8> {
     let mut out = vec![VERSION];
-    // Writing plain records into memory has no way to fail; were there one, the reader would
-    // refuse the record that breaks off.
+    // Writing plain records to memory cannot fail, and the reader would reject a truncated one.
     let _ = ciborium::into_writer(record, &mut out);
     out
 }
 
-/// Reads what [`encode`] wrote.
+/// Decodes the output of [`encode`].
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
     let (&version, body) = bytes.split_first().ok_or(Malformed::Damaged("empty"))?;
     if version != VERSION {
@@ -126,7 +123,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> 
     ciborium::from_reader(body).map_err(|_| Malformed::Damaged("record"))
 }
 
-/// A row of the log: version, kind, term, node, check, payload. The index is the row's key.
+/// Encodes a log row: version, kind, term, node, checksum, payload. The index is the row's key.
 pub(crate) fn encode_entry(entry: &Entry) -> Vec<u8> {
     let (kind, payload) = match &entry.payload {
         EntryPayload::Blank => (KIND_BLANK, Vec::new()),
@@ -143,7 +140,7 @@ pub(crate) fn encode_entry(entry: &Entry) -> Vec<u8> {
     row
 }
 
-/// Reads what [`encode_entry`] wrote at `index`.
+/// Decodes the row that [`encode_entry`] wrote at `index`.
 pub(crate) fn decode_entry(index: u64, row: &[u8]) -> Result<Entry, Malformed> {
     let version = *row.first().ok_or(Malformed::Damaged("empty"))?;
     if version != VERSION {
@@ -152,7 +149,7 @@ pub(crate) fn decode_entry(index: u64, row: &[u8]) -> Result<Entry, Malformed> {
     let (head, payload) = row.split_at_checked(ROW_HEAD_BYTES).ok_or(Malformed::Damaged("short"))?;
     let (fields, found) = head.split_at(ROW_HEAD_BYTES - CHECK_BYTES);
     if check(index, fields, payload) != found {
-        return Err(Malformed::Damaged("check"));
+        return Err(Malformed::Damaged("checksum"));
     }
     let number = |at: usize| -> Result<u64, Malformed> {
         let bytes = fields.get(at..at + 8).and_then(|b| b.try_into().ok());
@@ -168,7 +165,7 @@ pub(crate) fn decode_entry(index: u64, row: &[u8]) -> Result<Entry, Malformed> {
     Ok(Entry { log_id, payload })
 }
 
-/// Binds a row's fields and payload to its index: what a disk returns from elsewhere is noticed.
+/// Covers the index too, so that a row returned from the wrong place is detected.
 fn check(index: u64, fields: &[u8], payload: &[u8]) -> [u8; CHECK_BYTES] {
     let digest = Digest::of_parts([&index.to_be_bytes()[..], fields, payload]);
     let mut out = [0; CHECK_BYTES];
@@ -189,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_row_of_version_one_stays_as_it_is() {
+    fn the_version_1_row_layout_is_unchanged() {
         let row = encode_entry(&normal(7, b"ab"));
         let text: String = row.iter().map(|b| format!("{b:02x}")).collect();
         assert_eq!(&text[..36], "010100000000000000030000000000000009");
@@ -198,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn memberships_survive() {
+    fn memberships_round_trip() {
         let membership = Membership::new(
             vec![[1, 2].into(), [2, 3].into()],
             BTreeMap::from([(1, BasicNode::new("a:1")), (2, BasicNode::new("b:1")), (4, BasicNode::new("learner:1"))]),
@@ -211,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn every_changed_byte_is_noticed() {
+    fn detects_every_changed_byte() {
         let row = encode_entry(&normal(7, b"payload"));
         for at in 0..row.len() {
             let mut bad = row.clone();
@@ -221,11 +218,11 @@ mod tests {
         for length in 0..row.len() {
             assert!(decode_entry(7, &row[..length]).is_err(), "length {length}");
         }
-        assert_eq!(decode_entry(8, &row).unwrap_err(), Malformed::Damaged("check"));
+        assert_eq!(decode_entry(8, &row).unwrap_err(), Malformed::Damaged("checksum"));
     }
 
     #[test]
-    fn a_later_version_is_named() {
+    fn reports_a_later_version() {
         let mut row = encode_entry(&normal(7, b""));
         row[0] = 2;
         assert_eq!(decode_entry(7, &row).unwrap_err(), Malformed::Version(2));

@@ -1,15 +1,15 @@
-//! The replicated log of the hub: `propose` an entry, `watch` what has been applied.
+//! The hub's replicated log: propose entries and watch the applied state.
 //!
-//! The crate is generic over a [`Machine`], so it knows bytes and no Fleet. What it promises:
-//! an answer to [`Raft::propose`] means that the entry is on disk and applied; a restart brings
-//! back everything that was answered; an entry that cannot be decoded stops the replica and is
-//! never skipped. openraft and redb stay behind these types: neither shows in the interface, and
-//! what lies on disk and what replicas tell each other is in formats of our own, which carry their
-//! version first.
+//! The crate is generic over a [`Machine`], so it handles bytes and knows nothing about `Fleet`. It guarantees:
 //!
-//! A hub of one replica is the same code with one voter. More are [admitted](Raft::admit), learn,
-//! and are [promoted](Raft::promote). Bytes reach them through a [`Network`], which whoever runs the
-//! replica provides, with its connections and certificates.
+//! - A successful [`Raft::propose`] means that the entry is fsynced and applied.
+//! - A restart recovers every acknowledged entry.
+//! - An entry that cannot be decoded stops the replica. It is never skipped.
+//!
+//! openraft and redb do not appear in the interface. Disk records and peer messages use Drover's own versioned formats.
+//!
+//! A single-replica hub runs the same code with one voter. Further replicas are [added](Raft::add_learner) as learners
+//! and then [promoted](Raft::promote). The caller provides the [`Network`], with its connections and certificates.
 
 mod disk;
 mod error;

@@ -1,4 +1,4 @@
-//! The log as openraft sees it.
+//! Implements openraft's log storage.
 
 use std::fmt::Debug;
 use std::io;
@@ -19,14 +19,13 @@ use crate::snapshot::Snapshots;
 use crate::types::{Entry, LogId, StorageError, StorageIOError, Types, Vote};
 use crate::writer::{Op, Writer};
 
-/// Writes the log.
 pub(crate) struct Log {
     reader: Reader,
     writer: Writer,
     snapshots: Arc<Snapshots>,
 }
 
-/// Reads the log; every follower will have one.
+/// Reads the log. openraft creates one for each follower.
 #[derive(Clone)]
 pub(crate) struct Reader {
     disk: Arc<Disk>,
@@ -39,7 +38,7 @@ impl Log {
 }
 
 impl Reader {
-    /// Runs a read on a thread that may block.
+    /// Runs a read on the blocking pool.
     async fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Disk) -> Result<T, DiskError> + Send + 'static,
@@ -114,8 +113,8 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        // Asked once, at the start. A replica that led before it stopped comes back as a follower
-        // of itself: it leads again by an election, whose first entry commits all before it.
+        // Called once at startup. A former leader restarts as a follower and must win an election, whose first entry
+        // commits all earlier ones.
         let vote = self.reader.read(Disk::vote).await?;
         Ok(vote.map(|vote| Vote { committed: false, ..vote }))
     }
@@ -146,12 +145,12 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        // openraft asks for this while a snapshot from elsewhere is still being installed: were the entries gone
-        // before that is on disk, a crash in between would leave neither.
+        // openraft purges while a received snapshot is still being installed. Wait for the snapshot to be on disk, or a
+        // crash would lose both it and the entries.
         let limit = Duration::from_secs(limits::SNAPSHOT_INSTALL_SECS_MAX);
         if timeout(limit, self.snapshots.reach(log_id)).await.is_err() {
-            let late = io::Error::other("no snapshot holds the entries that are to go");
-            return Err(StorageIOError::write_logs(AnyError::new(&late)).into());
+            let timed_out = io::Error::other("timed out waiting for a snapshot that covers the entries to purge");
+            return Err(StorageIOError::write_logs(AnyError::new(&timed_out)).into());
         }
         let written = self.writer.write(Op::Purge(log_id)).await;
         written.map_err(|e| StorageIOError::write_logs(AnyError::new(&e)).into())

@@ -1,41 +1,36 @@
-//! What the log drives: a value that changes by entries.
+//! The state machine trait that the log drives.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// A value that every replica computes alike from the same entries.
+/// A deterministic state machine: every replica computes the same value from the same entries.
 ///
-/// `Clone` must be cheap (persistent maps): a clone is taken for every change that is published
-/// and for every snapshot.
+/// `Clone` must be cheap (use persistent maps), because every published change and every snapshot takes a clone.
 pub trait Machine: Clone + Send + Sync + 'static {
-    /// Takes the entry at `index` and gives the answer for whoever proposed it. It must depend on
-    /// nothing but the value and its arguments. A refusal of an entry that was understood is an
-    /// answer, not a [`Stop`].
+    /// Applies the entry at `index` and returns the response for its proposer. It may depend only on the state and its
+    /// arguments. Rejecting a well-formed entry is a response, not a [`Stop`].
     ///
     /// # Errors
-    /// [`Stop`] where the entry cannot be decoded: this replica then stops and applies nothing more.
+    /// [`Stop`] if the entry cannot be decoded. The replica then applies nothing more.
     fn apply(&mut self, index: u64, entry: &[u8]) -> Result<Vec<u8>, Stop>;
 
-    /// The whole value as bytes, from which [`Machine::restore`] makes an equal one.
+    /// Serializes the whole state for [`Machine::restore`].
     fn snapshot(&self) -> Vec<u8>;
 
-    /// The value that [`Machine::snapshot`] wrote, now or in an earlier version.
-    ///
-    /// # Errors
-    /// [`Stop`] where the bytes cannot be decoded.
+    /// Decodes a snapshot written by this or an earlier version.
     fn restore(bytes: &[u8]) -> Result<Self, Stop>;
 }
 
-/// Why a replica cannot go on. The text is shown to people and must hold no content of entries.
+/// A fatal error of the state machine. Operators see the text, so it must not quote entries.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Stop(pub String);
 
-/// The value after the entry at `index`.
+/// The state after the entry at `index`.
 pub struct Applied<M> {
-    /// Index of the last entry that the value contains; 0 before the first.
+    /// 0 before the first entry.
     pub index: u64,
-    /// The value. It never changes: a later state is another `Arc`.
+    /// Immutable: each later state is a new `Arc`.
     pub machine: Arc<M>,
 }
 

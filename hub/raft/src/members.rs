@@ -1,4 +1,4 @@
-//! Which replicas the hub has, and how that changes. One change is under way at a time.
+//! Raft membership: lists, adds, promotes and removes replicas, one change at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,44 +8,38 @@ use openraft::{BasicNode, ChangeMembers};
 use crate::machine::Machine;
 use crate::raft::{Raft, reason};
 
-/// A replica, as the log knows it.
+/// A replica in the Raft membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Its id.
     pub id: u64,
-    /// Where the others reach it; empty until it said so.
+    /// Its peer address; empty until it has announced one.
     pub address: String,
-    /// Whether it votes and counts for a quorum. One that does not is still learning what the others know.
+    /// False for a learner, which receives the log but does not count for the quorum.
     pub votes: bool,
-    /// Index of the last entry that is known to be on its disk; only the leader knows.
+    /// Its last replicated index. Known only on the leader.
     pub index: Option<u64>,
 }
 
-/// Why the replicas stayed as they are.
+/// A failed membership change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    /// Only the leader can.
-    #[error("this replica does not lead; try again")]
+    #[error("this replica is not the leader; try again")]
     NotLeader,
-    /// Another change has not come to its end.
-    #[error("another change of the hub's replicas is under way; try again in a moment")]
+    #[error("another membership change is in progress; try again in a moment")]
     Busy,
-    /// It would leave nobody.
-    #[error("a hub needs a replica that votes: this is the last one")]
+    #[error("cannot remove the hub's last voting replica")]
     Last,
-    /// It was removed, and its id never comes back.
+    /// Ids of removed replicas are never reused.
     #[error("replica {0:016x} was removed from the hub; join with an empty directory and a new token")]
     Removed(u64),
-    /// There is no such replica.
-    #[error("the hub has no replica {0:016x}; `drover hub status` shows all")]
+    #[error("the hub has no replica {0:016x}; `drover hub status` lists them")]
     Unknown(u64),
-    /// The replica stopped. Whether the change took effect shows after the next start.
+    /// Whether the change took effect is known only after a restart.
     #[error("this replica has stopped: {0}")]
     Stopped(String),
 }
 
 impl<M: Machine> Raft<M> {
-    /// The replicas of the hub, by id.
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
         let metrics = self.openraft().metrics();
@@ -66,10 +60,7 @@ impl<M: Machine> Raft<M> {
         membership.nodes().map(member).collect()
     }
 
-    /// Makes a replica known, or another address of it. A new one learns, and does not vote.
-    ///
-    /// # Errors
-    /// This replica does not lead, or another change is under way.
+    /// Adds a replica as a learner, or updates its address.
     pub async fn admit(&self, id: u64, address: &str) -> Result<(), ChangeError> {
         if self.members().iter().any(|member| member.id == id && member.address == address) {
             return Ok(());
@@ -81,32 +72,23 @@ impl<M: Machine> Raft<M> {
         self.change(ChangeMembers::SetNodes(node)).await
     }
 
-    /// Ends a change of who votes that its leader did not live to end: until then both the old and the new voters are
-    /// needed.
-    ///
-    /// # Errors
-    /// As [`Raft::admit`].
+    /// Completes a joint-consensus change that a previous leader left unfinished. Until then, both the old and the new
+    /// voters need a majority.
     pub async fn finish_change(&self) -> Result<(), ChangeError> {
-        let is_open = {
+        let is_joint = {
             let metrics = self.openraft().metrics();
             let metrics = metrics.borrow();
             metrics.membership_config.membership().get_joint_config().len() > 1
         };
-        if is_open { self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await } else { Ok(()) }
+        if is_joint { self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await } else { Ok(()) }
     }
 
-    /// Gives a replica that has learned a vote.
-    ///
-    /// # Errors
-    /// As [`Raft::admit`], or there is none with this id.
+    /// Promotes a learner to a voter.
     pub async fn promote(&self, id: u64) -> Result<(), ChangeError> {
         self.change(ChangeMembers::AddVoterIds([id].into())).await
     }
 
-    /// Removes a replica for good: an id never comes back.
-    ///
-    /// # Errors
-    /// As [`Raft::promote`], or it is the last that votes.
+    /// Removes a replica permanently. The last voter cannot be removed.
     pub async fn remove(&self, id: u64) -> Result<(), ChangeError> {
         let members = self.members();
         let member = members.iter().find(|member| member.id == id).ok_or(ChangeError::Unknown(id))?;
@@ -121,7 +103,7 @@ impl<M: Machine> Raft<M> {
     }
 
     async fn change(&self, change: ChangeMembers<u64, BasicNode>) -> Result<(), ChangeError> {
-        // Who votes no longer is no member either.
+        // `false`: a removed voter does not stay as a learner.
         let changed = self.openraft().change_membership(change, false).await;
         let Err(error) = changed else { return Ok(()) };
         Err(match error {

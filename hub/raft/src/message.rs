@@ -1,5 +1,5 @@
-//! What replicas say to each other, as bytes: records of ours, so that an update of openraft never
-//! changes what another version of this program reads.
+//! Encodes the Raft messages between replicas. The format is Drover's own, so that upgrading openraft never changes
+//! what another release reads.
 //!
 //! ```text
 //! length of the head (u32)  head (version, CBOR)  rows of the log, or bytes of a snapshot
@@ -16,7 +16,7 @@ use crate::format::{self, LogIdRecord, Malformed, MembershipRecord, VoteRecord};
 use crate::snapshot;
 use crate::types::{StoredMembership, Types};
 
-/// A question of one replica to another.
+/// A Raft RPC request.
 pub(crate) enum Question {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<u64>),
@@ -25,7 +25,7 @@ pub(crate) enum Question {
 
 #[derive(Serialize, Deserialize)]
 enum Head {
-    /// With the index and length of each row that follows.
+    /// Lists the index and length of each row that follows.
     Append {
         vote: VoteRecord,
         previous: Option<LogIdRecord>,
@@ -36,7 +36,7 @@ enum Head {
         vote: VoteRecord,
         last: Option<LogIdRecord>,
     },
-    /// With bytes of the snapshot's file from `offset` on.
+    /// Followed by the snapshot file's bytes from `offset`.
     Snapshot {
         vote: VoteRecord,
         last: LogIdRecord,
@@ -46,29 +46,29 @@ enum Head {
     },
 }
 
-/// What is said to a question.
+/// A Raft RPC response. Variant names are part of the wire format.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Reply {
-    /// All entries are on disk there.
+    /// All entries are on the follower's disk.
     Appended,
-    /// Those up to this one are.
+    /// Only the entries up to this one are.
     AppendedUpTo(Option<LogIdRecord>),
-    /// The entry before the first is not there.
+    /// The follower lacks the preceding entry.
     Conflict,
-    /// A later leader is known there.
+    /// The follower has seen a higher vote.
     Outvoted(VoteRecord),
-    /// The answer to a candidate.
+    /// The response to a vote request.
     Voted { vote: VoteRecord, last: Option<LogIdRecord>, is_granted: bool },
-    /// A part of a snapshot was taken.
+    /// A snapshot chunk was accepted.
     Received(VoteRecord),
-    /// The parts before this one are not there: the snapshot has to begin anew.
+    /// Earlier chunks are missing, so the transfer must restart.
     BeginAgain,
     /// The replica has stopped.
     Stopped(String),
 }
 
 impl Question {
-    /// Who asks, by its own account: a leader, or who wants to be one.
+    /// The leader or candidate that the request claims to come from.
     pub(crate) fn asker(&self) -> u64 {
         let vote = match self {
             Self::Append(append) => &append.vote,
@@ -82,7 +82,7 @@ impl Question {
         match self {
             Self::Append(append) => {
                 let rows: Vec<Vec<u8>> = append.entries.iter().map(format::encode_entry).collect();
-                // A row is far below what its length can say: entries are limited.
+                // Entries are limited to far less than 4 GiB.
                 let length = |row: &Vec<u8>| u32::try_from(row.len()).unwrap_or(u32::MAX);
                 let indices = append.entries.iter().map(|entry| entry.log_id.index);
                 let head = Head::Append {
@@ -163,8 +163,8 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
 }
 
 impl From<AppendEntriesResponse<u64>> for Reply {
-    fn from(answer: AppendEntriesResponse<u64>) -> Self {
-        match answer {
+    fn from(response: AppendEntriesResponse<u64>) -> Self {
+        match response {
             AppendEntriesResponse::Success => Self::Appended,
             AppendEntriesResponse::PartialSuccess(upto) => Self::AppendedUpTo(upto.map(Into::into)),
             AppendEntriesResponse::Conflict => Self::Conflict,
@@ -174,15 +174,15 @@ impl From<AppendEntriesResponse<u64>> for Reply {
 }
 
 impl From<VoteResponse<u64>> for Reply {
-    fn from(answer: VoteResponse<u64>) -> Self {
-        let last = answer.last_log_id.map(Into::into);
-        Self::Voted { vote: answer.vote.into(), last, is_granted: answer.vote_granted }
+    fn from(response: VoteResponse<u64>) -> Self {
+        let last = response.last_log_id.map(Into::into);
+        Self::Voted { vote: response.vote.into(), last, is_granted: response.vote_granted }
     }
 }
 
 impl From<InstallSnapshotResponse<u64>> for Reply {
-    fn from(answer: InstallSnapshotResponse<u64>) -> Self {
-        Self::Received(answer.vote.into())
+    fn from(response: InstallSnapshotResponse<u64>) -> Self {
+        Self::Received(response.vote.into())
     }
 }
 
@@ -203,25 +203,25 @@ mod tests {
     }
 
     #[test]
-    fn questions_arrive_as_they_were_asked() {
+    fn requests_round_trip() {
         let entries = vec![entry(7, vec![1; 300]), entry(8, Vec::new())];
         let vote = Vote::new_committed(3, 9);
         let append = AppendEntriesRequest { vote, prev_log_id: Some(id(6)), entries, leader_commit: Some(id(5)) };
         let bytes = Question::Append(append.clone()).encode();
         assert!(bytes.len() < 300 + 250, "{} bytes", bytes.len());
-        let question = Question::decode(&bytes).unwrap();
-        assert_eq!(question.asker(), 9);
-        let Question::Append(found) = question else { panic!("another question") };
+        let request = Question::decode(&bytes).unwrap();
+        assert_eq!(request.asker(), 9);
+        let Question::Append(found) = request else { panic!("wrong request type") };
         assert_eq!(format!("{found:?}"), format!("{append:?}"));
 
-        let ask = VoteRequest::new(Vote::new(4, 2), None);
-        let question = Question::decode(&Question::Vote(ask.clone()).encode()).unwrap();
-        assert!(matches!(question, Question::Vote(found) if found == ask));
+        let vote_request = VoteRequest::new(Vote::new(4, 2), None);
+        let request = Question::decode(&Question::Vote(vote_request.clone()).encode()).unwrap();
+        assert!(matches!(request, Question::Vote(found) if found == vote_request));
 
         let meta = snapshot::meta(id(8), StoredMembership::default());
         let part = InstallSnapshotRequest { vote, meta, offset: 4, data: vec![5; 9], done: true };
-        let question = Question::decode(&Question::Snapshot(part.clone()).encode()).unwrap();
-        assert!(matches!(question, Question::Snapshot(found) if found == part));
+        let request = Question::decode(&Question::Snapshot(part.clone()).encode()).unwrap();
+        assert!(matches!(request, Question::Snapshot(found) if found == part));
     }
 
     /// The fixture was written by c34722b. Replicas of different releases exchange these bytes during an upgrade.
@@ -229,7 +229,7 @@ mod tests {
     fn messages_keep_their_released_bytes() {
         let vote = Vote::new_committed(3, 9);
         let (entries, meta) = (vec![entry(7, vec![1; 3])], snapshot::meta(id(8), StoredMembership::default()));
-        let questions = [
+        let requests = [
             Question::Append(AppendEntriesRequest {
                 vote,
                 prev_log_id: Some(id(6)),
@@ -249,13 +249,13 @@ mod tests {
             Reply::BeginAgain,
             Reply::Stopped("reason".into()),
         ];
-        let encoded = questions.iter().map(Question::encode).chain(replies.iter().map(format::encode));
+        let encoded = requests.iter().map(Question::encode).chain(replies.iter().map(format::encode));
         let text: String = encoded.map(|bytes| format!("{}\n", bytes.escape_ascii())).collect();
         assert!(text == include_str!("../tests/peer-messages-v1.txt"), "messages are now written as\n{text}");
     }
 
     #[test]
-    fn what_was_cut_or_changed_is_no_question() {
+    fn rejects_truncated_or_corrupt_requests() {
         let vote = Vote::new(3, 9);
         let append =
             AppendEntriesRequest { vote, prev_log_id: None, entries: vec![entry(1, vec![2; 20])], leader_commit: None };

@@ -1,4 +1,4 @@
-//! How replicas reach each other. Whoever runs a replica carries the bytes; what they mean stays here.
+//! Adapts openraft's RPCs to a byte transport that the caller provides.
 
 use std::fmt;
 use std::future::Future;
@@ -22,32 +22,28 @@ use crate::message::{Question, Reply};
 use crate::raft::REMOVED;
 use crate::types::Types;
 
-/// What a message is about. Each wants a connection of its own: heartbeats would queue behind what is large.
+/// The class of a message. Each needs its own connection, or heartbeats would queue behind large transfers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
-    /// Entries, and heartbeats between them.
+    /// Entries and heartbeats.
     Log,
-    /// Elections.
     Votes,
-    /// Parts of snapshots.
     Snapshots,
 }
 
-/// Why a message was not answered.
+/// A message could not be delivered.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unanswered {
-    /// The replica is away, or the way to it is broken.
+    /// The peer is down or cannot be reached.
     #[error("{0}")]
     Unreachable(String),
-    /// This replica was removed from the hub.
     #[error("this replica was removed from the hub")]
     Removed,
 }
 
-/// Carries messages to other replicas, which give them to [`Raft::answer`](crate::Raft::answer).
+/// Delivers messages to other replicas, which pass them to [`Raft::handle`](crate::Raft::handle).
 pub trait Network: Clone + Send + Sync + 'static {
-    /// Sends a message to the replica `to` at an address, and gives its answer. It is dropped when
-    /// it takes too long.
+    /// Sends a message to replica `to` and returns its response. The future is dropped on timeout.
     fn call(
         &self,
         to: u64,
@@ -57,24 +53,23 @@ pub trait Network: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Vec<u8>, Unanswered>> + Send;
 }
 
-/// The network of a hub with one replica: there is nobody to talk to.
+/// The network of a single-replica hub.
 #[derive(Debug, Clone, Copy)]
 pub struct Alone;
 
 impl Network for Alone {
     async fn call(&self, to: u64, _: &str, _: Lane, _: Vec<u8>) -> Result<Vec<u8>, Unanswered> {
-        Err(Unanswered::Unreachable(format!("replica {to:016x} cannot be reached: this one runs alone")))
+        Err(Unanswered::Unreachable(format!("replica {to:016x} cannot be reached: this hub has a single replica")))
     }
 }
 
-/// Makes [`Link`]s.
 pub(crate) struct Links<N> {
     pub(crate) network: N,
-    /// Why this one must end, once another replica said so.
+    /// Set when a peer reports that this replica was removed.
     pub(crate) told: Arc<watch::Sender<Option<&'static str>>>,
 }
 
-/// The way to one replica.
+/// The connection to one peer.
 pub(crate) struct Link<N> {
     network: N,
     told: Arc<watch::Sender<Option<&'static str>>>,
@@ -86,33 +81,33 @@ impl<N: Network> RaftNetworkFactory<Types> for Links<N> {
     type Network = Link<N>;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Link<N> {
-        let (network, told) = (self.network.clone(), Arc::clone(&self.told));
-        Link { network, told, target, address: node.addr.clone() }
+        let (network, stop_reason) = (self.network.clone(), Arc::clone(&self.told));
+        Link { network, told: stop_reason, target, address: node.addr.clone() }
     }
 }
 
 type Failed<E> = RPCError<u64, BasicNode, RaftError<u64, E>>;
 
 impl<N: Network> Link<N> {
-    async fn ask<E: std::error::Error>(&self, lane: Lane, question: Question) -> Result<Reply, Failed<E>> {
-        let answer = self.network.call(self.target, &self.address, lane, question.encode()).await;
-        let answer = answer.map_err(|why| {
-            if why == Unanswered::Removed {
+    async fn ask<E: std::error::Error>(&self, lane: Lane, rpc: Question) -> Result<Reply, Failed<E>> {
+        let response = self.network.call(self.target, &self.address, lane, rpc.encode()).await;
+        let response = response.map_err(|error| {
+            if error == Unanswered::Removed {
                 self.told.send_replace(Some(REMOVED));
             }
-            Unreachable::new(&why)
+            Unreachable::new(&error)
         })?;
-        match Reply::decode(&answer) {
-            Ok(Reply::Stopped(why)) => Err(Unreachable::new(&Unanswered::Unreachable(why)).into()),
+        match Reply::decode(&response) {
+            Ok(Reply::Stopped(error)) => Err(Unreachable::new(&Unanswered::Unreachable(error)).into()),
             Ok(reply) => Ok(reply),
             Err(malformed) => Err(NetworkError::new(&malformed).into()),
         }
     }
 
-    /// The reply belongs to another question.
+    /// The error for a reply of the wrong type.
     fn misplaced<E: std::error::Error>(&self, reply: &impl fmt::Debug) -> Failed<E> {
-        let why = AnyError::error(format!("replica {:016x} answered another question: {reply:?}", self.target));
-        NetworkError::new(&why).into()
+        let error = AnyError::error(format!("replica {:016x} sent an unexpected reply: {reply:?}", self.target));
+        NetworkError::new(&error).into()
     }
 }
 
@@ -158,26 +153,27 @@ impl<N: Network> RaftNetwork<Types> for Link<N> {
         }
     }
 
-    /// One that comes back must hear of its leader before it wants to be one: that would cost an election.
+    /// Retries often: a restarted replica must hear from the leader before its election timeout, or it forces an
+    /// election.
     fn backoff(&self) -> Backoff {
         Backoff::new(iter::repeat(Duration::from_millis(limits::REPLICA_RETRY_MILLIS)))
     }
 }
 
-/// Asks the replica of this process.
-pub(crate) async fn answer(raft: &openraft::Raft<Types>, question: Question) -> Reply {
+/// Passes a peer's request to the local openraft instance.
+pub(crate) async fn answer(raft: &openraft::Raft<Types>, rpc: Question) -> Reply {
     let stopped = |fatal: &Fatal<u64>| Reply::Stopped(fatal.to_string());
-    match question {
+    match rpc {
         Question::Append(request) => match raft.append_entries(request).await {
-            Ok(answer) => answer.into(),
+            Ok(response) => response.into(),
             Err(RaftError::Fatal(fatal)) => stopped(&fatal),
         },
         Question::Vote(request) => match raft.vote(request).await {
-            Ok(answer) => answer.into(),
+            Ok(response) => response.into(),
             Err(RaftError::Fatal(fatal)) => stopped(&fatal),
         },
         Question::Snapshot(request) => match raft.install_snapshot(request).await {
-            Ok(answer) => answer.into(),
+            Ok(response) => response.into(),
             Err(RaftError::APIError(InstallSnapshotError::SnapshotMismatch(_))) => Reply::BeginAgain,
             Err(RaftError::Fatal(fatal)) => stopped(&fatal),
         },

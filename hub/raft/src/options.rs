@@ -1,9 +1,9 @@
-//! What a caller may choose about a replica.
+//! Raft timeouts and snapshot settings.
 
 use openraft::{Config, SnapshotPolicy};
 use proto_model::limits;
 
-/// How long replicas wait for each other.
+/// Timeout presets for the distance between replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Timeouts {
     /// All replicas within one site: round trips of at most a few milliseconds, appends that
@@ -16,8 +16,7 @@ pub enum Timeouts {
 }
 
 impl Timeouts {
-    /// Between heartbeats, and the shortest and longest silence after which a follower wants to lead;
-    /// in milliseconds.
+    /// The heartbeat interval and the minimum and maximum election timeout, in milliseconds.
     fn millis(self) -> (u64, u64, u64) {
         match self {
             Self::OneSite => (150, 500, 900),
@@ -26,14 +25,13 @@ impl Timeouts {
     }
 }
 
-/// Choices for one replica. The default is right for a hub.
+/// Settings of one replica. The hub uses the defaults.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Timeouts between replicas.
     pub timeouts: Timeouts,
-    /// Entries after which a snapshot is built.
+    /// Number of entries between snapshots.
     pub snapshot_entries: u64,
-    /// Entries kept in the log though a snapshot holds them, for a follower that is a little behind.
+    /// Entries kept in the log after a snapshot, so that a slightly lagging follower needs no snapshot.
     pub kept_entries: u64,
 }
 
@@ -48,7 +46,6 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The same as openraft's configuration.
     pub(crate) fn config(&self) -> Config {
         let (heartbeat_interval, election_timeout_min, election_timeout_max) = self.timeouts.millis();
         Config {
@@ -56,7 +53,7 @@ impl Options {
             heartbeat_interval,
             election_timeout_min,
             election_timeout_max,
-            // openraft's 200 ms would begin a large snapshot again for ever.
+            // With openraft's default of 200 ms, a large snapshot would restart forever.
             install_snapshot_timeout: limits::SNAPSHOT_INSTALL_SECS_MAX * 1000,
             snapshot_max_chunk_size: limits::SNAPSHOT_PART_BYTES as u64,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),

@@ -1,4 +1,4 @@
-//! One replica: open it, propose to it, watch it, shut it down.
+//! The handle of one replica: open, propose, watch and shut down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -23,20 +23,17 @@ use crate::types::{Payload, Types};
 use crate::writer::Writer;
 
 const SHUT_DOWN: &str = "it was shut down";
-pub(crate) const REMOVED: &str = "it was removed from the hub; its directory is of no more use";
+pub(crate) const REMOVED: &str = "it was removed from the hub; its data directory cannot be reused";
 
 type Metrics = RaftMetrics<u64, BasicNode>;
 
-/// Who leads.
+/// The current leader, as this replica sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Leader {
-    /// Nobody that this replica knows of.
     Unknown,
-    /// Another replica, by its id.
     Other(u64),
-    /// This replica, in this term. Everything that was acknowledged before is applied here.
+    /// This replica leads and has applied every entry acknowledged in earlier terms.
     This {
-        /// The Raft term.
         term: u64,
     },
 }
@@ -44,9 +41,8 @@ pub enum Leader {
 /// An entry that is durable and applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proposed {
-    /// Where in the log it is.
     pub index: u64,
-    /// What [`Machine::apply`] answered.
+    /// The result of [`Machine::apply`].
     pub answer: Vec<u8>,
 }
 
@@ -65,9 +61,9 @@ struct Inner<M: Machine> {
     proposals: Semaphore,
     snapshots: Arc<Snapshots>,
     removed: watch::Receiver<BTreeSet<u64>>,
-    /// Why this one must end, once somebody said so.
+    /// Set to stop this replica.
     told: Arc<watch::Sender<Option<&'static str>>>,
-    /// Resolves when the writer has let go of the files.
+    /// Resolves when the writer has closed the files.
     closed: Mutex<Option<oneshot::Receiver<()>>>,
 }
 
@@ -77,7 +73,7 @@ impl<M: Machine> Clone for Raft<M> {
     }
 }
 
-/// What [`Raft::open`] found on disk.
+/// The state that [`Raft::open`] loaded from disk.
 struct Recovered<M: Machine> {
     disk: Arc<Disk>,
     snapshots: Arc<Snapshots>,
@@ -87,32 +83,29 @@ struct Recovered<M: Machine> {
 }
 
 impl<M: Machine> Raft<M> {
-    /// Opens the replica in a directory that [`crate::init`] made; `initial` is the value before
-    /// the first entry. Where it is the only voter this returns once it leads and has applied
-    /// everything that was ever acknowledged; else at once, and what it lacks comes from the others.
-    ///
-    /// # Errors
-    /// Each names the file and what to do.
+    /// Opens an initialized replica directory. `initial` is the state before the first entry. A sole voter returns once
+    /// it leads and has applied every acknowledged entry. Otherwise this returns immediately, and the replica catches
+    /// up from its peers.
     pub async fn open(dir: &Path, initial: M, network: impl Network, options: Options) -> Result<Self, OpenError> {
         let at = dir.to_owned();
         let recovered = spawn_blocking(move || recover(&at, initial)).await;
         let recovered = recovered.map_err(|e| OpenError::Stopped { reason: e.to_string() })??;
         let Recovered { disk, snapshots, state, applied, removed } = recovered;
 
-        let (id, founder) = (disk.replica, disk.founder);
+        let (id, is_bootstrap) = (disk.replica, disk.founder);
         let started = Writer::start(Arc::clone(&disk));
         let (writer, closed) = started.map_err(|source| DiskError::io(&disk.path, source))?;
         let config = options.config();
-        // Whoever hears too few of the others for so long decides nothing any more: they have elected another.
-        let silence_max = 3 * config.election_timeout_max;
+        // A leader without a quorum for this long stops acting as one, because the others have elected a new leader.
+        let quorum_timeout = 3 * config.election_timeout_max;
         let config = Arc::new(config);
-        let (told, must_end) = watch::channel(None);
-        let told = Arc::new(told);
-        let links = Links { network, told: Arc::clone(&told) };
+        let (stop_reason, stop_requested) = watch::channel(None);
+        let stop_reason = Arc::new(stop_reason);
+        let links = Links { network, told: Arc::clone(&stop_reason) };
         let raft = openraft::Raft::new(id, config, links, Log::new(disk, writer, Arc::clone(&snapshots)), state).await;
         let raft = raft.map_err(|fatal| OpenError::Stopped { reason: reason(&fatal) })?;
 
-        let (leader, stopped) = observe(raft.metrics(), must_end, silence_max);
+        let (leader, stopped) = observe(raft.metrics(), stop_requested, quorum_timeout);
         let inner = Inner {
             id,
             raft,
@@ -122,32 +115,28 @@ impl<M: Machine> Raft<M> {
             proposals: Semaphore::new(limits::PROPOSALS_MAX),
             snapshots,
             removed,
-            told,
+            told: stop_reason,
             closed: Mutex::new(Some(closed)),
         };
         let replica = Self { inner: Arc::new(inner) };
-        replica.found_or_elect(founder).await?;
+        replica.found_or_elect(is_bootstrap).await?;
         Ok(replica)
     }
 
-    /// This replica's id: random, made with its directory.
+    /// This replica's random id.
     #[must_use]
     pub fn id(&self) -> u64 {
         self.inner.id
     }
 
-    /// Writes an entry and waits until it is durable and applied. If the future is dropped before,
-    /// the entry may still take effect.
-    ///
-    /// # Errors
-    /// [`ProposeError::TooLarge`] above [`limits::ENTRY_BYTES_MAX`]; else the replica does not
-    /// lead, or has stopped.
+    /// Writes an entry of at most [`limits::ENTRY_BYTES_MAX`] and waits until it is durable and applied. The entry may
+    /// still take effect if the future is dropped.
     pub async fn propose(&self, entry: Vec<u8>) -> Result<Proposed, ProposeError> {
         if entry.len() > limits::ENTRY_BYTES_MAX {
             return Err(ProposeError::TooLarge { bytes: entry.len(), max: limits::ENTRY_BYTES_MAX });
         }
-        let turn = self.inner.proposals.acquire().await;
-        let _turn = turn.map_err(|_| ProposeError::Stopped { reason: SHUT_DOWN.to_owned() })?;
+        let permit = self.inner.proposals.acquire().await;
+        let _permit = permit.map_err(|_| ProposeError::Stopped { reason: SHUT_DOWN.to_owned() })?;
         match self.inner.raft.client_write(Payload(entry)).await {
             Ok(written) => Ok(Proposed { index: written.log_id.index, answer: written.data.0.unwrap_or_default() }),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
@@ -160,26 +149,26 @@ impl<M: Machine> Raft<M> {
         }
     }
 
-    /// Answers a message that another replica sent through its [`Network`]; `from` is who sent it, as
-    /// its certificate says. `None`: it is no message of that replica.
+    /// Handles a peer's message. `from` is the id in the peer's certificate. Returns `None` if the message is malformed
+    /// or claims another sender.
     pub async fn answer(&self, from: u64, message: &[u8]) -> Option<Vec<u8>> {
-        let question = Question::decode(message).ok().filter(|question| question.asker() == from)?;
-        Some(network::answer(&self.inner.raft, question).await.encode())
+        let request = Question::decode(message).ok().filter(|request| request.asker() == from)?;
+        Some(network::answer(&self.inner.raft, request).await.encode())
     }
 
-    /// Whether a replica was removed, as far as this one knows. It must hear so, and nothing else: it
-    /// would call elections that nobody needs.
+    /// Whether a replica is known to be removed. Callers must reject its messages and tell it so, or it would keep
+    /// starting elections.
     #[must_use]
     pub fn was_removed(&self, id: u64) -> bool {
         self.inner.removed.borrow().contains(&id)
     }
 
-    /// Another replica said that this one was removed: it stops.
+    /// Stops this replica because a peer reported that it was removed.
     pub fn end_as_removed(&self) {
         self.end(REMOVED);
     }
 
-    /// Stops for a reason that the log does not know of, as [`Raft::stopped`] tells it.
+    /// Stops this replica for an external reason, which [`Raft::stopped`] then reports.
     pub fn end(&self, reason: &'static str) {
         self.inner.told.send_replace(Some(reason));
     }
@@ -188,31 +177,28 @@ impl<M: Machine> Raft<M> {
         &self.inner.raft
     }
 
-    /// The value as far as it has been applied here. Only the newest is kept: a watcher that is
-    /// slow skips states, and never holds up the log.
+    /// Watches the applied state. A slow watcher skips states and never blocks the log.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<Applied<M>> {
         self.inner.applied.clone()
     }
 
-    /// Who leads, as this replica sees it.
     #[must_use]
     pub fn leader(&self) -> watch::Receiver<Leader> {
         self.inner.leader.clone()
     }
 
-    /// Why this replica has stopped; `None` while it runs. A replica that stopped by itself (the
-    /// disk failed, an entry could not be decoded) still shows its last value, and needs a restart.
+    /// Watches the reason why this replica stopped; `None` while it runs. After a disk failure or an undecodable entry,
+    /// the last state stays readable and the process needs a restart.
     #[must_use]
     pub fn stopped(&self) -> watch::Receiver<Option<Arc<str>>> {
         self.inner.stopped.clone()
     }
 
-    /// Stops the replica and closes its files; proposals under way are answered with an error.
-    /// Calling it again does nothing.
+    /// Stops the replica and closes its files. In-flight proposals fail. Idempotent.
     pub async fn shutdown(&self) {
         self.inner.proposals.close();
-        // The error is that the task panicked, which `stopped` tells.
+        // This fails only if the task panicked, which `stopped` reports.
         let _ = self.inner.raft.shutdown().await;
         let snapshots = Arc::clone(&self.inner.snapshots);
         let _ = spawn_blocking(move || snapshots.close()).await;
@@ -222,11 +208,11 @@ impl<M: Machine> Raft<M> {
         }
     }
 
-    async fn found_or_elect(&self, founder: bool) -> Result<(), OpenError> {
+    async fn found_or_elect(&self, is_bootstrap: bool) -> Result<(), OpenError> {
         let raft = &self.inner.raft;
         let stopped = |fatal: &Fatal<u64>| OpenError::Stopped { reason: reason(fatal) };
-        let found = founder && !raft.is_initialized().await.map_err(|fatal| stopped(&fatal))?;
-        if found {
+        let bootstraps = is_bootstrap && !raft.is_initialized().await.map_err(|fatal| stopped(&fatal))?;
+        if bootstraps {
             let me = BTreeMap::from([(self.inner.id, BasicNode::default())]);
             raft.initialize(me).await.map_err(|e| OpenError::Stopped { reason: e.to_string() })?;
         }
@@ -235,8 +221,8 @@ impl<M: Machine> Raft<M> {
         if !alone.await.map_err(|fatal| stopped(&fatal))? {
             return Ok(());
         }
-        if !found {
-            // Nobody else could be elected: no need to wait for a leader that might be there.
+        if !bootstraps {
+            // A sole voter need not wait for the election timeout.
             raft.trigger().elect().await.map_err(|fatal| stopped(&fatal))?;
         }
         self.lead().await
@@ -258,12 +244,12 @@ impl<M: Machine> Raft<M> {
     }
 }
 
-/// Reads everything that lies on disk but the log's entries.
+/// Loads the metadata and the newest snapshot.
 fn recover<M: Machine>(dir: &Path, initial: M) -> Result<Recovered<M>, OpenError> {
     let disk = Disk::open(dir)?;
     let (snapshots, newest) = Snapshots::open(&dir.join(SNAPSHOTS))?;
     let purged = disk.bounds()?.purged.map_or(0, |id| id.index);
-    let (machine, meta, gone) = match newest {
+    let (machine, meta, removed_ids) = match newest {
         None => (initial, None, BTreeSet::new()),
         Some((contents, path)) => {
             let machine = M::restore(&contents.body).map_err(|stop| OpenError::Snapshot { path, stop })?;
@@ -275,15 +261,15 @@ fn recover<M: Machine>(dir: &Path, initial: M) -> Result<Recovered<M>, OpenError
         return Err(OpenError::Gap { dir: dir.to_owned(), purged, snapshot });
     }
     let snapshots = Arc::new(snapshots);
-    let (state, applied, removed) = State::new(machine, meta, gone, Arc::clone(&snapshots));
+    let (state, applied, removed) = State::new(machine, meta, removed_ids, Arc::clone(&snapshots));
     Ok(Recovered { disk, snapshots, state, applied, removed })
 }
 
-/// Translates openraft's metrics into our two words, until the replica is gone.
+/// Derives the leader and stop-reason watches from openraft's metrics, until the replica stops.
 fn observe(
     mut metrics: watch::Receiver<Metrics>,
-    mut told: watch::Receiver<Option<&'static str>>,
-    silence_max: u64,
+    mut stop_reason: watch::Receiver<Option<&'static str>>,
+    quorum_timeout: u64,
 ) -> (watch::Receiver<Leader>, watch::Receiver<Option<Arc<str>>>) {
     let (leader, leading) = watch::channel(Leader::Unknown);
     let (stopped, stopping) = watch::channel(None);
@@ -291,20 +277,23 @@ fn observe(
         loop {
             let (now, failed) = {
                 let metrics = metrics.borrow_and_update();
-                let must_end = told.borrow_and_update().map(str::to_owned);
-                (leader_of(&metrics, silence_max), metrics.running_state.as_ref().err().map(reason).or(must_end))
+                let stop_requested = stop_reason.borrow_and_update().map(str::to_owned);
+                (
+                    leader_of(&metrics, quorum_timeout),
+                    metrics.running_state.as_ref().err().map(reason).or(stop_requested),
+                )
             };
             let now = if failed.is_some() { Leader::Unknown } else { now };
-            leader.send_if_modified(|was| std::mem::replace(was, now) != now);
+            leader.send_if_modified(|previous| std::mem::replace(previous, now) != now);
             if let Some(reason) = failed {
                 stopped.send_replace(Some(reason.into()));
                 return;
             }
-            let is_gone = tokio::select! {
+            let is_closed = tokio::select! {
                 changed = metrics.changed() => changed.is_err(),
-                Ok(()) = told.changed() => false,
+                Ok(()) = stop_reason.changed() => false,
             };
-            if is_gone {
+            if is_closed {
                 stopped.send_replace(Some(SHUT_DOWN.into()));
                 return;
             }
@@ -313,12 +302,12 @@ fn observe(
     (leading, stopping)
 }
 
-fn leader_of(metrics: &Metrics, silence_max: u64) -> Leader {
+fn leader_of(metrics: &Metrics, quorum_timeout: u64) -> Leader {
     let is_alone = metrics.membership_config.membership().voter_ids().eq([metrics.id]);
-    let is_cut_off = metrics.millis_since_quorum_ack.is_some_and(|millis| millis > silence_max) && !is_alone;
+    let is_cut_off = metrics.millis_since_quorum_ack.is_some_and(|millis| millis > quorum_timeout) && !is_alone;
     match metrics.current_leader {
         Some(id) if id == metrics.id && is_cut_off => Leader::Unknown,
-        // The first entry of its term is applied only after all that came before it.
+        // Once an entry of its own term is applied, so are all earlier ones.
         Some(id) if id == metrics.id => match metrics.last_applied {
             Some(last) if metrics.state == ServerState::Leader && last.leader_id.term == metrics.current_term => {
                 Leader::This { term: metrics.current_term }
@@ -330,11 +319,11 @@ fn leader_of(metrics: &Metrics, silence_max: u64) -> Leader {
     }
 }
 
-/// openraft's reason in words for people.
+/// Describes a fatal openraft error for operators.
 pub(crate) fn reason(fatal: &Fatal<u64>) -> String {
     match fatal {
         Fatal::Stopped => SHUT_DOWN.to_owned(),
-        Fatal::Panicked => "a task of it panicked".to_owned(),
+        Fatal::Panicked => "a Raft task panicked".to_owned(),
         Fatal::StorageError(error) => error.to_string(),
     }
 }

@@ -1,5 +1,4 @@
-//! A log that begins with a state: that of a hub which is restored from a backup, or goes on with what one of its
-//! replicas had.
+//! Disaster recovery: reads a stopped replica's state, and starts a new log from that state or from a backup.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -14,64 +13,58 @@ use crate::snapshot::Snapshots;
 use crate::state::apply_or_stop;
 use crate::types::Payload;
 
-/// What lies in the directory of a replica that does not run.
+/// The contents of a stopped replica's directory.
 #[derive(Debug)]
 pub struct Left<M> {
-    /// The value after its last entry.
+    /// The state after its last entry.
     pub machine: M,
     /// Index of that entry.
     pub index: u64,
-    /// All replicas that it knew of, itself among them, and those that were removed.
+    /// Every replica it knew, including itself and removed ones.
     pub replicas: BTreeSet<u64>,
 }
 
-/// Reads what a replica had: its snapshot, and every entry after it. The last of them may be known to nobody else; whoever
-/// was answered about one finds it. Blocking.
-///
-/// # Errors
-/// The replica runs, or a file is damaged.
+/// Reads a stopped replica's snapshot and applies every later entry, committed or not, so that no acknowledged entry is
+/// lost. Blocking.
 pub fn read<M: Machine>(dir: &Path, initial: M) -> Result<Left<M>, OpenError> {
     let disk = Disk::open(dir)?;
     let (_, newest) = Snapshots::open(&dir.join(SNAPSHOTS))?;
-    let mut left = Left { machine: initial, index: 0, replicas: [disk.replica].into() };
+    let mut salvaged = Left { machine: initial, index: 0, replicas: [disk.replica].into() };
     if let Some((contents, path)) = newest {
-        left.machine = M::restore(&contents.body).map_err(|stop| OpenError::Snapshot { path, stop })?;
-        left.index = contents.meta.last_log_id.map_or(0, |id| id.index);
-        left.replicas.extend(contents.removed);
-        left.replicas.extend(contents.meta.last_membership.nodes().map(|(id, _)| *id));
+        salvaged.machine = M::restore(&contents.body).map_err(|stop| OpenError::Snapshot { path, stop })?;
+        salvaged.index = contents.meta.last_log_id.map_or(0, |id| id.index);
+        salvaged.replicas.extend(contents.removed);
+        salvaged.replicas.extend(contents.meta.last_membership.nodes().map(|(id, _)| *id));
     }
     let bounds = disk.bounds()?;
     let purged = bounds.purged.map_or(0, |id| id.index);
-    if left.index < purged {
-        return Err(OpenError::Gap { dir: dir.to_owned(), purged, snapshot: left.index });
+    if salvaged.index < purged {
+        return Err(OpenError::Gap { dir: dir.to_owned(), purged, snapshot: salvaged.index });
     }
     let last = bounds.last.map_or(0, |id| id.index);
-    // The first entry of all has index 0.
-    let mut next = if left.index == 0 { 0 } else { left.index + 1 };
+    // Log indices start at 0.
+    let mut next = if salvaged.index == 0 { 0 } else { salvaged.index + 1 };
     while next <= last {
         let entries = disk.entries(next, last, limits::APPEND_BYTES_MAX)?;
         let Some(end) = entries.last().map(|entry| entry.log_id.index) else { break };
         for entry in entries {
             match entry.payload {
                 EntryPayload::Blank => {}
-                EntryPayload::Membership(members) => left.replicas.extend(members.nodes().map(|(id, _)| *id)),
+                EntryPayload::Membership(members) => salvaged.replicas.extend(members.nodes().map(|(id, _)| *id)),
                 EntryPayload::Normal(Payload(bytes)) => {
-                    let applied = apply_or_stop(&mut left.machine, entry.log_id.index, &bytes);
+                    let applied = apply_or_stop(&mut salvaged.machine, entry.log_id.index, &bytes);
                     applied.map_err(|stop| OpenError::Stopped { reason: stop.to_string() })?;
                 }
             }
         }
-        (left.index, next) = (end, end + 1);
+        (salvaged.index, next) = (end, end + 1);
     }
-    Ok(left)
+    Ok(salvaged)
 }
 
-/// Makes the directory of a replica that is alone at first and begins with a state, as [`Machine::snapshot`] writes it,
-/// which contains the entries up to `index`. `term` is above every term that there was, so that no replica of before can
-/// lead this one; those in `removed` end when they hear of it. Gives its id. Blocking.
-///
-/// # Errors
-/// Where a replica lives there already, or the disk refuses. After a crash in the middle it can be called again.
+/// Creates a single-voter replica from a [`Machine::snapshot`] that includes the entries up to `index`, and returns its
+/// id. `term` must exceed every earlier term, so that no old replica can become its leader. Replicas in `removed` stop
+/// when they contact it. Blocking. Safe to repeat after a crash.
 pub fn found_with(
     dir: &Path,
     state: &[u8],

@@ -1,16 +1,16 @@
-//! Snapshots as files: one each, whole or absent, checked before use.
+//! Stores each snapshot as one atomically written, checksummed file.
 //!
 //! ```text
-//! DRVSNAP  version  head length (u32)  head (CBOR)  body length (u64)  body  SHA-256 of all before
+//! DRVSNAP  version  head length (u32)  head (CBOR)  body length (u64)  body  SHA-256 of the preceding bytes
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use openraft::BasicNode;
+use parking_lot::Mutex;
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -26,11 +26,9 @@ const SUFFIX: &str = "snapshot";
 const UNFINISHED: &str = "unfinished";
 const DIGEST_BYTES: usize = 32;
 
-/// What a snapshot holds.
 #[derive(Debug, Clone)]
 pub(crate) struct Contents {
     pub(crate) meta: SnapshotMeta,
-    /// Replicas that were removed.
     pub(crate) removed: BTreeSet<u64>,
     pub(crate) body: Vec<u8>,
 }
@@ -43,24 +41,24 @@ struct Head {
     removed: BTreeSet<u64>,
 }
 
-/// The directory of snapshots, and which is the newest.
+/// The snapshot directory, which keeps only the newest snapshot.
 pub(crate) struct Snapshots {
     dir: PathBuf,
     newest: Mutex<Option<(SnapshotMeta, PathBuf)>>,
     /// Held while a file is written; true once the replica is shut down.
     closed: Mutex<bool>,
-    /// The last entry that the newest holds.
+    /// The last entry in the newest snapshot.
     reached: watch::Sender<Option<LogId>>,
 }
 
-/// What openraft calls the snapshot that ends with `last` and has `membership`.
+/// Builds openraft's metadata for a snapshot that ends at `last`.
 pub(crate) fn meta(last: LogId, membership: StoredMembership) -> SnapshotMeta {
     let snapshot_id = format!("{:020}-{}-{:016x}", last.index, last.leader_id.term, last.leader_id.node_id);
     SnapshotMeta { last_log_id: Some(last), last_membership: membership, snapshot_id }
 }
 
 impl Snapshots {
-    /// Opens the directory, reads the newest snapshot and removes what a crash left. Blocking.
+    /// Opens the directory, reads the newest snapshot and removes leftovers of a crash. Blocking.
     pub(crate) fn open(dir: &Path) -> Result<(Self, Option<(Contents, PathBuf)>), DiskError> {
         let io = |source| DiskError::io(dir, source);
         fs::create_dir_all(dir).map_err(io)?;
@@ -73,7 +71,7 @@ impl Snapshots {
                 _ => {}
             }
         }
-        // Names begin with the index, in twenty digits.
+        // Names start with the zero-padded index.
         finished.sort();
         let Some(path) = finished.pop() else {
             return Ok((Self::new(dir, None), None));
@@ -91,32 +89,32 @@ impl Snapshots {
         Self { dir: dir.to_owned(), newest: Mutex::new(newest), closed: Mutex::new(false), reached }
     }
 
-    /// Resolves once a snapshot on disk holds this entry.
+    /// Waits until a snapshot on disk includes this entry.
     pub(crate) async fn reach(&self, log_id: LogId) {
-        // The sender is here, and so never gone.
+        // Cannot fail, because `self` owns the sender.
         let _ = self.reached.subscribe().wait_for(|last| *last >= Some(log_id)).await;
     }
 
-    /// Waits for a snapshot that is being written and lets no further one begin: openraft builds
-    /// them in tasks of their own, which outlive its shutdown. Blocking.
+    /// Waits for a running write and prevents further ones. openraft builds snapshots in tasks that outlive its
+    /// shutdown. Blocking.
     pub(crate) fn close(&self) {
-        *self.closed.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.closed.lock() = true;
     }
 
-    /// A file to write a snapshot to that comes from elsewhere.
+    /// The temporary path for a snapshot received from the leader.
     pub(crate) fn unfinished(&self, number: u64) -> PathBuf {
         self.dir.join(format!("received-{number}.{UNFINISHED}"))
     }
 
     /// The newest snapshot and its file.
     pub(crate) fn newest(&self) -> Option<(SnapshotMeta, PathBuf)> {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.newest.lock().clone()
     }
 
-    /// Writes a snapshot; once this returns it survives a power cut. Blocking.
+    /// Writes and fsyncs a snapshot. Blocking.
     pub(crate) fn save(&self, contents: &Contents) -> Result<(), DiskError> {
         let path = self.dir.join(format!("{}.{UNFINISHED}", contents.meta.snapshot_id));
-        let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        let closed = self.closed.lock();
         if *closed {
             return Err(DiskError::io(&path, std::io::Error::other("the replica was shut down")));
         }
@@ -131,8 +129,8 @@ impl Snapshots {
 
     /// Makes a finished and synced file the newest snapshot. Blocking.
     pub(crate) fn adopt(&self, meta: &SnapshotMeta, file: &Path) -> Result<(), DiskError> {
-        let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
-        if newest.as_ref().is_some_and(|(held, _)| held.last_log_id >= meta.last_log_id) {
+        let mut newest = self.newest.lock();
+        if newest.as_ref().is_some_and(|(current, _)| current.last_log_id >= meta.last_log_id) {
             return fs::remove_file(file).map_err(|source| DiskError::io(file, source));
         }
         let path = self.dir.join(format!("{}.{SUFFIX}", meta.snapshot_id));
@@ -141,16 +139,16 @@ impl Snapshots {
         let old = newest.replace((meta.clone(), path));
         self.reached.send_replace(meta.last_log_id);
         if let Some((_, old)) = old {
-            // One that stays is removed at the next start.
+            // If this fails, the next start removes the file.
             let _ = fs::remove_file(old);
         }
         Ok(())
     }
 }
 
-/// Makes the first snapshot of a replica that begins with a state, as the only voter. Blocking.
+/// Writes the first snapshot of a restored replica, with itself as the only voter. Blocking.
 pub(crate) fn begin(dir: &Path, last: LogId, removed: BTreeSet<u64>, state: &[u8]) -> Result<(), DiskError> {
-    // What an interrupted attempt left belongs to another id.
+    // Files from an interrupted attempt belong to another replica id.
     match fs::remove_dir_all(dir) {
         Err(source) if source.kind() != std::io::ErrorKind::NotFound => return Err(DiskError::io(dir, source)),
         _ => {}
@@ -181,32 +179,32 @@ fn encode(contents: &Contents) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// Reads and checks a snapshot's file. Blocking.
+/// Reads and verifies a snapshot file. Blocking.
 pub(crate) fn read(path: &Path) -> Result<Contents, DiskError> {
     let bytes = fs::read(path).map_err(|source| DiskError::io(path, source))?;
-    decode(&bytes).map_err(|what| DiskError::Damaged { path: path.to_owned(), what })
+    decode(&bytes).map_err(|problem| DiskError::Damaged { path: path.to_owned(), what: problem })
 }
 
 fn decode(bytes: &[u8]) -> Result<Contents, String> {
-    let damaged = || "the snapshot is damaged".to_owned();
-    let rest = bytes.strip_prefix(MAGIC).ok_or_else(damaged)?;
-    let (&version, _) = rest.split_first().ok_or_else(damaged)?;
+    let corrupt = || "the snapshot is corrupt".to_owned();
+    let rest = bytes.strip_prefix(MAGIC).ok_or_else(corrupt)?;
+    let (&version, _) = rest.split_first().ok_or_else(corrupt)?;
     if version != VERSION {
-        return Err(format!("the snapshot is of version {version}, and this program knows version {VERSION}"));
+        return Err(format!("the snapshot has format version {version}, but this program supports version {VERSION}"));
     }
-    let split = bytes.len().checked_sub(DIGEST_BYTES).ok_or_else(damaged)?;
+    let split = bytes.len().checked_sub(DIGEST_BYTES).ok_or_else(corrupt)?;
     let (checked, digest) = bytes.split_at(split);
     if Digest::of(checked).0 != digest {
-        return Err(damaged());
+        return Err(corrupt());
     }
-    let rest = checked.get(MAGIC.len() + 1..).ok_or_else(damaged)?;
-    let (length, rest) = rest.split_first_chunk::<4>().ok_or_else(damaged)?;
-    let (head, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize).ok_or_else(damaged)?;
-    let (length, body) = rest.split_first_chunk::<8>().ok_or_else(damaged)?;
+    let rest = checked.get(MAGIC.len() + 1..).ok_or_else(corrupt)?;
+    let (length, rest) = rest.split_first_chunk::<4>().ok_or_else(corrupt)?;
+    let (head, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize).ok_or_else(corrupt)?;
+    let (length, body) = rest.split_first_chunk::<8>().ok_or_else(corrupt)?;
     if u64::from_be_bytes(*length) != body.len() as u64 {
-        return Err(damaged());
+        return Err(corrupt());
     }
-    let head: Head = format::decode(head).map_err(|why| format!("the snapshot's head {why}"))?;
+    let head: Head = format::decode(head).map_err(|reason| format!("the snapshot's head {reason}"))?;
     let meta = meta(head.last.into(), head.membership.into());
     Ok(Contents { meta, removed: head.removed, body: body.to_vec() })
 }
@@ -238,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_an_error_that_names_the_file() {
+    fn corruption_is_an_error_that_names_the_file() {
         let dir = tempfile::tempdir().unwrap();
         let (snapshots, _) = Snapshots::open(dir.path()).unwrap();
         snapshots.save(&contents(9)).unwrap();

@@ -1,4 +1,4 @@
-//! The machine as openraft sees it.
+//! Adapts a [`Machine`] to openraft's state machine interface.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -18,12 +18,12 @@ use crate::types::{
     Answer, Entry, LogId, Membership, Payload, SnapshotMeta, StorageError, StorageIOError, StoredMembership, Types,
 };
 
-/// The value, how far it has come, and who watches it.
+/// The state machine, its last applied entry and its watchers.
 pub(crate) struct State<M> {
     machine: M,
     last: Option<LogId>,
     membership: StoredMembership,
-    /// Replicas that were members once. Their ids are random and never used again.
+    /// Former members. Ids are random and never reused.
     removed: watch::Sender<BTreeSet<u64>>,
     applied: watch::Sender<Applied<M>>,
     snapshots: Arc<Snapshots>,
@@ -31,7 +31,7 @@ pub(crate) struct State<M> {
     received: u64,
 }
 
-/// Builds a snapshot from a clone, beside the entries that are applied meanwhile.
+/// Builds a snapshot from a clone, so that entries can be applied concurrently.
 pub(crate) struct Builder<M> {
     machine: M,
     last: Option<LogId>,
@@ -41,8 +41,8 @@ pub(crate) struct Builder<M> {
 }
 
 impl<M: Machine> State<M> {
-    /// The state after `meta`'s last entry, or before the first entry. With it come the watches of what
-    /// is applied, and of the replicas that were removed.
+    /// Starts from a snapshot's metadata, or from an empty log. Also returns the watches of the applied state and the
+    /// removed replicas.
     pub(crate) fn new(
         machine: M,
         meta: Option<SnapshotMeta>,
@@ -51,7 +51,7 @@ impl<M: Machine> State<M> {
     ) -> (Self, watch::Receiver<Applied<M>>, watch::Receiver<BTreeSet<u64>>) {
         let meta = meta.unwrap_or_default();
         let (applied, watching) = watch::channel(published(&machine, meta.last_log_id));
-        let (removed, gone) = watch::channel(removed);
+        let (removed, removed_ids) = watch::channel(removed);
         let state = Self {
             machine,
             last: meta.last_log_id,
@@ -62,7 +62,7 @@ impl<M: Machine> State<M> {
             receiving: None,
             received: 0,
         };
-        (state, watching, gone)
+        (state, watching, removed_ids)
     }
 
     fn publish(&self) {
@@ -70,16 +70,17 @@ impl<M: Machine> State<M> {
     }
 
     fn note_removed(&self, next: &Membership) {
-        let is_gone = |id: &u64| next.get_node(id).is_none();
-        let gone: Vec<u64> = self.membership.membership().nodes().map(|(id, _)| *id).filter(is_gone).collect();
-        if !gone.is_empty() {
-            self.removed.send_modify(|removed| removed.extend(gone));
+        let is_removed = |id: &u64| next.get_node(id).is_none();
+        let removed_ids: Vec<u64> =
+            self.membership.membership().nodes().map(|(id, _)| *id).filter(is_removed).collect();
+        if !removed_ids.is_empty() {
+            self.removed.send_modify(|removed| removed.extend(removed_ids));
         }
     }
 
     fn apply_one(&mut self, entry: Entry) -> Result<Answer, Stop> {
         let index = entry.log_id.index;
-        let answer = match entry.payload {
+        let response = match entry.payload {
             EntryPayload::Blank => None,
             EntryPayload::Membership(membership) => {
                 self.note_removed(&membership);
@@ -89,7 +90,7 @@ impl<M: Machine> State<M> {
             EntryPayload::Normal(Payload(bytes)) => Some(apply_or_stop(&mut self.machine, index, &bytes)?),
         };
         self.last = Some(entry.log_id);
-        Ok(Answer(answer))
+        Ok(Answer(response))
     }
 }
 
@@ -97,8 +98,8 @@ fn published<M: Machine>(machine: &M, last: Option<LogId>) -> Applied<M> {
     Applied { index: last.map_or(0, |id| id.index), machine: Arc::new(machine.clone()) }
 }
 
-/// A panic of the machine is a stop like any other: the task that applies would end in silence,
-/// and proposals would wait for ever. The machine is not used afterwards.
+/// Turns a panic into a [`Stop`]. Otherwise the apply task would die silently and proposals would hang. The machine is
+/// not used afterwards.
 pub(crate) fn apply_or_stop<M: Machine>(machine: &mut M, index: u64, bytes: &[u8]) -> Result<Vec<u8>, Stop> {
     let outcome = catch_unwind(AssertUnwindSafe(|| machine.apply(index, bytes)));
     let outcome = outcome.unwrap_or_else(|_| Err(Stop("applying it panicked".to_owned())));
@@ -119,15 +120,15 @@ impl<M: Machine> RaftStateMachine<Types> for State<M> {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for entry in entries {
             let id = entry.log_id;
-            let answer = self.apply_one(entry);
-            answers.push(answer.map_err(|stop| StorageIOError::apply(id, AnyError::error(stop)))?);
+            let response = self.apply_one(entry);
+            responses.push(response.map_err(|stop| StorageIOError::apply(id, AnyError::error(stop)))?);
         }
-        // Before the answers: whoever was answered finds the entry in the value.
+        // Publish before responding, so that a proposer always sees its own entry.
         self.publish();
-        Ok(answers)
+        Ok(responses)
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder<M> {
@@ -150,11 +151,14 @@ impl<M: Machine> RaftStateMachine<Types> for State<M> {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, file: Box<File>) -> Result<(), StorageError> {
         file.sync_all().await.map_err(|e| snapshot_failed(&e))?;
-        let path = self.receiving.take().ok_or_else(|| snapshot_failed(&io::Error::other("none was begun")))?;
+        let path = self
+            .receiving
+            .take()
+            .ok_or_else(|| snapshot_failed(&io::Error::other("no snapshot transfer was started")))?;
         let read = path.clone();
         let contents = blocking(move || snapshot::read(&read)).await?;
         if contents.meta.last_log_id != meta.last_log_id {
-            return Err(snapshot_failed(&io::Error::other("it is not the one that was announced")));
+            return Err(snapshot_failed(&io::Error::other("the received snapshot differs from the announced one")));
         }
         self.machine = M::restore(&contents.body).map_err(|stop| snapshot_failed(&stop))?;
         self.last = contents.meta.last_log_id;
@@ -181,7 +185,7 @@ impl<M: Machine> RaftSnapshotBuilder<Types> for Builder<M> {
         let (built, removed) = (meta.clone(), self.removed.clone());
         blocking(move || snapshots.save(&Contents { meta: built, removed, body: machine.snapshot() })).await?;
         let newest = self.snapshots.newest();
-        let (meta, path) = newest.ok_or_else(|| snapshot_failed(&io::Error::other("it is gone")))?;
+        let (meta, path) = newest.ok_or_else(|| snapshot_failed(&io::Error::other("the new snapshot is missing")))?;
         let file = File::open(&path).await.map_err(|e| snapshot_failed(&e))?;
         Ok(Snapshot { meta, snapshot: Box::new(file) })
     }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 openraft::declare_raft_types!(
-    /// Entries and answers are bytes to us.
+    /// Entries and responses are opaque bytes.
     pub(crate) Types:
         D = Payload,
         R = Answer,
@@ -18,7 +18,7 @@ openraft::declare_raft_types!(
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Payload(pub(crate) Vec<u8>);
 
-/// What the machine answered; `None` for entries of Raft itself.
+/// The machine's response; `None` for Raft's own entries.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Answer(pub(crate) Option<Vec<u8>>);
 

@@ -1,9 +1,10 @@
-//! One thread writes the log. What waits while the disk is busy goes into one transaction, and
-//! nothing is acknowledged before the transaction that holds it is on disk.
+//! The thread that writes the log. Queued writes are batched into one transaction, and none is acknowledged before its
+//! fsync.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread;
 
+use parking_lot::Mutex;
 use proto_model::limits;
 use tokio::sync::{mpsc, oneshot};
 
@@ -15,18 +16,17 @@ use crate::types::{LogId, Vote};
 pub(crate) enum Op {
     /// Rows to add, by index.
     Append(Vec<(u64, Vec<u8>)>),
-    /// The vote that was given.
     Vote(Vote),
-    /// Removes the entries from this index on.
+    /// Removes the entries from this index onwards.
     Truncate(u64),
-    /// Removes the entries up to and with this one.
+    /// Removes the entries up to and including this one.
     Purge(LogId),
 }
 
-/// Called once the change is on disk, or cannot be.
+/// Called once the change is on disk or has failed.
 type Done = Box<dyn FnOnce(Result<(), Failure>) + Send>;
 
-/// Why nothing more can be written. The text names the file.
+/// A failed write. The text names the file.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{0}; free some space or repair the disk, then restart the hub")]
 pub(crate) struct Failure(pub(crate) Arc<str>);
@@ -36,17 +36,17 @@ struct Job {
     done: Done,
 }
 
-/// The sending side. The thread ends, and the file closes, when the last clone is gone.
+/// The sending side. The thread exits and closes the file when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Writer {
     jobs: mpsc::Sender<Job>,
-    /// The newest committed log id: written with whatever is written next. It may be lost, since
-    /// an election finds it again; it only spares a restarted replica the wait for one.
+    /// The newest committed log id, saved with the next write. Losing it is harmless: it only lets a restarted replica
+    /// apply entries without waiting for an election.
     committed: Arc<Mutex<Option<LogId>>>,
 }
 
 impl Writer {
-    /// Starts the thread. The receiver resolves when it has ended and let go of the disk.
+    /// Starts the thread. The receiver resolves when it has exited and closed the database.
     pub(crate) fn start(disk: Arc<Disk>) -> Result<(Self, oneshot::Receiver<()>), std::io::Error> {
         let (jobs, queue) = mpsc::channel(limits::LOG_WRITES_QUEUED_MAX);
         let (ended, end) = oneshot::channel();
@@ -63,19 +63,19 @@ impl Writer {
     /// Queues a change; `done` is called from the writer's thread.
     pub(crate) async fn submit(&self, op: Op, done: Done) {
         if let Err(mpsc::error::SendError(job)) = self.jobs.send(Job { op, done }).await {
-            (job.done)(Err(Failure("the log's writer has ended".into())));
+            (job.done)(Err(Failure("the log writer has stopped".into())));
         }
     }
 
-    /// Makes a change and waits until it is on disk.
+    /// Writes a change and waits until it is on disk.
     pub(crate) async fn write(&self, op: Op) -> Result<(), Failure> {
         let (tx, rx) = oneshot::channel();
         self.submit(op, Box::new(move |result| drop(tx.send(result)))).await;
-        rx.await.unwrap_or_else(|_| Err(Failure("the log's writer has ended".into())))
+        rx.await.unwrap_or_else(|_| Err(Failure("the log writer has stopped".into())))
     }
 
     pub(crate) fn committed(&self, id: Option<LogId>) {
-        *self.committed.lock().unwrap_or_else(PoisonError::into_inner) = id;
+        *self.committed.lock() = id;
     }
 }
 
@@ -97,12 +97,12 @@ impl Thread {
                 (job.done)(result.clone());
             }
         }
-        // A clean end, so the next start need not wait for an election. Its loss costs nothing.
+        // Best effort: save the committed id, so that the next start need not wait for an election.
         let _ = self.commit(&[]);
     }
 
     fn commit(&mut self, jobs: &[Job]) -> Result<(), Failure> {
-        let committed = *self.committed.lock().unwrap_or_else(PoisonError::into_inner);
+        let committed = *self.committed.lock();
         let newer = committed.filter(|_| committed != self.written);
         if jobs.is_empty() && newer.is_none() {
             return Ok(());
@@ -140,7 +140,7 @@ fn write(disk: &Disk, jobs: &[Job], committed: Option<LogId>) -> Result<(), redb
             meta.insert(COMMITTED, format::encode(&LogIdRecord::from(id)).as_slice())?;
         }
     }
-    // Durable by default: it returns after the fsync.
+    // redb commits are durable by default: this returns after the fsync.
     write.commit()?;
     Ok(())
 }
@@ -156,7 +156,7 @@ mod tests {
     use crate::disk::write_first;
     use crate::types::{Entry, Payload};
 
-    /// A disk in memory that forgets what was not synced, and can be full.
+    /// An in-memory disk that loses unsynced data and can be full.
     #[derive(Debug, Clone, Default)]
     struct Memory {
         now: Arc<Mutex<Vec<u8>>>,
@@ -166,22 +166,22 @@ mod tests {
 
     impl StorageBackend for Memory {
         fn len(&self) -> Result<u64, std::io::Error> {
-            Ok(self.now.lock().unwrap().len() as u64)
+            Ok(self.now.lock().len() as u64)
         }
 
         fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), std::io::Error> {
             let start = usize::try_from(offset).unwrap();
-            out.copy_from_slice(&self.now.lock().unwrap()[start..start + out.len()]);
+            out.copy_from_slice(&self.now.lock()[start..start + out.len()]);
             Ok(())
         }
 
         fn set_len(&self, len: u64) -> Result<(), std::io::Error> {
-            self.now.lock().unwrap().resize(usize::try_from(len).unwrap(), 0);
+            self.now.lock().resize(usize::try_from(len).unwrap(), 0);
             Ok(())
         }
 
         fn sync_data(&self) -> Result<(), std::io::Error> {
-            *self.synced.lock().unwrap() = self.now.lock().unwrap().clone();
+            *self.synced.lock() = self.now.lock().clone();
             Ok(())
         }
 
@@ -190,7 +190,7 @@ mod tests {
                 return Err(std::io::Error::from(std::io::ErrorKind::StorageFull));
             }
             let start = usize::try_from(offset).unwrap();
-            self.now.lock().unwrap()[start..start + data.len()].copy_from_slice(data);
+            self.now.lock()[start..start + data.len()].copy_from_slice(data);
             Ok(())
         }
     }
@@ -202,9 +202,9 @@ mod tests {
             Arc::new(Disk::with("memory".into(), database).unwrap())
         }
 
-        /// What is there after the power comes back.
+        /// Reopens the database from the synced data only.
         fn after_power_cut(&self) -> Disk {
-            let synced = self.synced.lock().unwrap().clone();
+            let synced = self.synced.lock().clone();
             let memory = Self { now: Arc::new(Mutex::new(synced)), ..Self::default() };
             let database = redb::Builder::new().create_with_backend(memory).unwrap();
             Disk::with("memory".into(), database).unwrap()
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whatever_was_acknowledged_survives_a_power_cut() {
+    async fn acknowledged_writes_survive_a_power_cut() {
         let memory = Memory::default();
         let (writer, _end) = Writer::start(memory.disk()).unwrap();
         for index in 1..=5 {
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_waits_goes_into_one_transaction_in_order() {
+    async fn queued_writes_share_one_transaction_in_order() {
         let memory = Memory::default();
         let (jobs, queue) = mpsc::channel(8);
         let (seen, done) = std::sync::mpsc::channel();

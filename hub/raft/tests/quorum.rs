@@ -1,4 +1,4 @@
-//! Three replicas: what was answered is with the others, whichever dies or is cut off.
+//! Three replicas: acknowledged writes survive the loss or partition of any one.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -18,18 +18,18 @@ use tokio::time::timeout;
 /// Long enough for several elections on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The ways between replicas of one process.
+/// An in-process network between replicas.
 #[derive(Clone, Default)]
 struct Wires(Arc<Mutex<Ends>>);
 
 #[derive(Default)]
 struct Ends {
     replicas: BTreeMap<u64, Raft<List>>,
-    /// Who hears nothing of whom: messages vanish, as behind a broken switch.
+    /// Directed pairs whose messages are dropped silently.
     cut: BTreeSet<(u64, u64)>,
 }
 
-/// One replica's end.
+/// One replica's view of the network.
 #[derive(Clone)]
 struct End {
     wires: Wires,
@@ -38,7 +38,7 @@ struct End {
 
 impl Network for End {
     async fn call(&self, to: u64, address: &str, _: Lane, message: Vec<u8>) -> Result<Vec<u8>, Unanswered> {
-        let (target, is_cut, is_answer_cut) = {
+        let (target, is_cut, is_response_cut) = {
             let ends = self.wires.0.lock().unwrap();
             let is_cut = |from, to| ends.cut.contains(&(from, to));
             (ends.replicas.get(&to).cloned(), is_cut(self.id, to), is_cut(to, self.id))
@@ -50,12 +50,12 @@ impl Network for End {
         if target.was_removed(self.id) {
             return Err(Unanswered::Removed);
         }
-        let answer = target.answer(self.id, &message).await.expect("a message of ours");
-        if is_answer_cut { pending().await } else { Ok(answer) }
+        let response = target.answer(self.id, &message).await.expect("a valid message");
+        if is_response_cut { pending().await } else { Ok(response) }
     }
 }
 
-/// Replicas that can be started again.
+/// A set of replicas that can be stopped and restarted.
 struct Hub {
     _keep: TempDir,
     wires: Wires,
@@ -64,7 +64,7 @@ struct Hub {
 }
 
 impl Hub {
-    /// A hub of so many replicas that vote.
+    /// Starts a hub with `count` voters.
     async fn of(count: usize, options: Options) -> Self {
         let keep = tempfile::tempdir().unwrap();
         let mut hub = Self { wires: Wires::default(), dirs: BTreeMap::new(), options, _keep: keep };
@@ -106,21 +106,21 @@ impl Hub {
         self.wires.0.lock().unwrap().replicas[&id].clone()
     }
 
-    /// Cuts a replica off, or back on.
+    /// Partitions a replica from the others, or reconnects it.
     fn cut(&self, id: u64, is_cut: bool) {
         let mut ends = self.wires.0.lock().unwrap();
         for other in self.dirs.keys().filter(|other| **other != id) {
-            for way in [(id, *other), (*other, id)] {
+            for link in [(id, *other), (*other, id)] {
                 if is_cut {
-                    ends.cut.insert(way)
+                    ends.cut.insert(link)
                 } else {
-                    ends.cut.remove(&way)
+                    ends.cut.remove(&link)
                 };
             }
         }
     }
 
-    /// The replica that leads, and that a majority follows.
+    /// Waits for a leader that can commit.
     async fn leader(&self) -> Raft<List> {
         let found = async {
             loop {
@@ -134,10 +134,10 @@ impl Hub {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        timeout(PATIENCE, found).await.expect("somebody leads")
+        timeout(PATIENCE, found).await.expect("a leader is elected")
     }
 
-    /// Has whoever leads change the members, until it is done: on a busy machine the leader may be another by then.
+    /// Retries a membership change on the current leader, which may change on a busy machine.
     async fn change(&self, change: impl AsyncFn(Raft<List>) -> Result<(), ChangeError>) {
         let changed = async {
             loop {
@@ -153,7 +153,7 @@ impl Hub {
         timeout(PATIENCE, changed).await.expect("it is done");
     }
 
-    /// Proposes to whoever leads, until it is answered.
+    /// Retries a proposal on the current leader until it is acknowledged.
     async fn propose(&self, number: u64) {
         let written = async {
             loop {
@@ -164,10 +164,10 @@ impl Hub {
                 }
             }
         };
-        timeout(PATIENCE, written).await.expect("it is answered");
+        timeout(PATIENCE, written).await.expect("the proposal is acknowledged");
     }
 
-    /// Waits until all that run show the same, and gives its [`numbers`].
+    /// Waits until all running replicas have the same list, and returns its [`numbers`].
     async fn agreed(&self) -> Vec<u64> {
         let agreed = async {
             loop {
@@ -182,7 +182,7 @@ impl Hub {
     }
 }
 
-/// A list without the zeros of [`Hub::leader`]; what [`Hub::propose`] had to say again is there once.
+/// Drops the zeros that [`Hub::leader`] proposes and the duplicates from [`Hub::propose`]'s retries.
 fn numbers(list: &[u64]) -> Vec<u64> {
     let mut numbers: Vec<u64> = list.iter().copied().filter(|number| *number > 0).collect();
     numbers.dedup();
@@ -208,7 +208,7 @@ async fn the_leader_may_die_and_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_is_cut_off_accepts_nothing() {
+async fn a_partitioned_leader_commits_nothing() {
     let hub = Hub::of(3, Options::default()).await;
     hub.propose(1).await;
     let alone = hub.leader().await;
@@ -221,16 +221,16 @@ async fn who_is_cut_off_accepts_nothing() {
     assert_eq!(numbers(&list(&alone)), [1]);
     let mut leads = alone.leader();
     let leads_no_more = leads.wait_for(|leader| !matches!(leader, Leader::This { .. }));
-    timeout(PATIENCE, leads_no_more).await.expect("it notices").unwrap();
+    timeout(PATIENCE, leads_no_more).await.expect("the leader steps down").unwrap();
     hub.cut(alone.id(), false);
-    let answer = timeout(PATIENCE, lost).await.expect("it is told").unwrap();
-    assert!(matches!(answer, Err(ProposeError::NotLeader { .. })), "{answer:?}");
+    let response = timeout(PATIENCE, lost).await.expect("the proposal fails").unwrap();
+    assert!(matches!(response, Err(ProposeError::NotLeader { .. })), "{response:?}");
     hub.propose(3).await;
     assert_eq!(hub.agreed().await, [1, 2, 3]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_is_far_behind_takes_a_snapshot() {
+async fn a_lagging_replica_installs_a_snapshot() {
     let hub = Hub::of(3, Options { snapshot_entries: 20, kept_entries: 5, ..Options::default() }).await;
     let leader = hub.leader().await.id();
     let behind = *hub.dirs.keys().find(|id| **id != leader).unwrap();
@@ -246,7 +246,7 @@ async fn who_is_far_behind_takes_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_that_was_removed_hears_so_and_ends() {
+async fn a_removed_replica_stops() {
     let hub = Hub::of(3, Options::default()).await;
     hub.propose(1).await;
     let leads = hub.leader().await.id();
@@ -264,7 +264,7 @@ async fn a_replica_that_was_removed_hears_so_and_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_last_that_votes_stays_and_an_address_may_change() {
+async fn the_last_voter_cannot_be_removed_and_can_change_address() {
     let hub = Hub::of(1, Options::default()).await;
     let only = hub.leader().await;
     assert_eq!(only.remove(only.id()).await, Err(ChangeError::Last));

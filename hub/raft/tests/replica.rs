@@ -1,4 +1,4 @@
-//! One replica through its life: what was answered is there after every kind of end.
+//! A single replica: acknowledged entries survive restarts, crashes and snapshots.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -23,7 +23,7 @@ fn often() -> Options {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_means_that_the_entry_is_applied() {
+async fn an_acknowledged_entry_is_applied() {
     let (_keep, dir) = founded();
     let raft = open(&dir).await;
     assert!(matches!(*raft.leader().borrow(), Leader::This { .. }));
@@ -31,13 +31,13 @@ async fn an_answer_means_that_the_entry_is_applied() {
     assert_eq!(proposed.answer, 1_u64.to_be_bytes());
     assert_eq!(raft.applied().borrow().index, proposed.index);
     assert_eq!(list(&raft), [7]);
-    let held = raft.applied().borrow().clone();
+    let earlier = raft.applied().borrow().clone();
     assert!(propose(&raft, 8).await > proposed.index);
-    assert_eq!(*held.machine.0, [7], "a state that was handed out never changes");
+    assert_eq!(*earlier.machine.0, [7], "a published state never changes");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_brings_everything_back_and_leads_in_a_later_term() {
+async fn a_restart_recovers_everything_and_leads_in_a_later_term() {
     let (_keep, dir) = founded();
     let mut expected = Vec::new();
     let (mut term_before, mut id) = (0, None);
@@ -46,7 +46,7 @@ async fn a_restart_brings_everything_back_and_leads_in_a_later_term() {
         assert_eq!(list(&raft), expected, "round {round}");
         let Leader::This { term } = *raft.leader().borrow() else { panic!("it leads once open") };
         assert!(term > term_before);
-        assert_eq!(*id.get_or_insert(raft.id()), raft.id(), "the id lies on the disk");
+        assert_eq!(*id.get_or_insert(raft.id()), raft.id(), "the id is persistent");
         term_before = term;
         for n in 0..10 {
             propose(&raft, round * 100 + n).await;
@@ -57,7 +57,7 @@ async fn a_restart_brings_everything_back_and_leads_in_a_later_term() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn concurrent_proposals_are_all_answered_once() {
+async fn concurrent_proposals_are_each_applied_once() {
     let (_keep, dir) = founded();
     let raft = open(&dir).await;
     let tasks: Vec<_> = (0..200_u64)
@@ -79,10 +79,10 @@ async fn concurrent_proposals_are_all_answered_once() {
 }
 
 #[test]
-fn dropped_in_the_middle_it_loses_nothing_that_was_answered() {
+fn dropping_the_runtime_loses_no_acknowledged_entry() {
     let (_keep, dir) = founded();
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let answered = runtime.block_on(async {
+    let acknowledged = runtime.block_on(async {
         let raft = open(&dir).await;
         for n in 0..30 {
             propose(&raft, n).await;
@@ -103,7 +103,7 @@ fn dropped_in_the_middle_it_loses_nothing_that_was_answered() {
 
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let found = runtime.block_on(async { list(&open(&dir).await) });
-    assert!(found.starts_with(&answered), "{} of {}", found.len(), answered.len());
+    assert!(found.starts_with(&acknowledged), "{} of {}", found.len(), acknowledged.len());
     assert_eq!(found, (0..found.len() as u64).collect::<Vec<_>>());
 }
 
@@ -129,14 +129,14 @@ async fn snapshots_replace_the_log_and_survive() {
     bytes[middle] ^= 1;
     std::fs::write(&snapshots[0], bytes).unwrap();
     let error = open_with(&dir, often()).await.err().unwrap().to_string();
-    assert!(error.contains("damaged") && error.contains("snapshots"), "{error}");
+    assert!(error.contains("corrupt") && error.contains("snapshots"), "{error}");
 
     std::fs::remove_file(&snapshots[0]).unwrap();
     let error = open_with(&dir, often()).await.err().unwrap();
     assert!(matches!(error, OpenError::Gap { .. }), "{error}");
 }
 
-/// The index of the first entry that the log still holds.
+/// The index of the first entry still in the log.
 fn first_index(dir: &std::path::Path) -> u64 {
     use redb::{ReadableDatabase, ReadableTable};
     let database = redb::Database::open(dir.join("log.redb")).unwrap();
@@ -146,12 +146,12 @@ fn first_index(dir: &std::path::Path) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_entry_that_cannot_be_decoded_stops_the_replica_for_good() {
+async fn an_undecodable_entry_stops_the_replica_permanently() {
     let (_keep, dir) = founded();
     let raft = open(&dir).await;
     propose(&raft, 1).await;
     let error = raft.propose(b"later version".to_vec()).await.unwrap_err();
-    assert!(error.to_string().contains("13 bytes are no number"), "{error}");
+    assert!(error.to_string().contains("13 bytes are not a number"), "{error}");
     let mut stopped = raft.stopped();
     let reason = stopped.wait_for(Option::is_some).await.unwrap().clone().unwrap();
     assert!(reason.contains("cannot be applied"), "{reason}");
@@ -162,11 +162,11 @@ async fn an_entry_that_cannot_be_decoded_stops_the_replica_for_good() {
     drop(raft);
 
     let error = open_with(&dir, Options::default()).await.err().unwrap();
-    assert!(error.to_string().contains("13 bytes are no number"), "it is never skipped: {error}");
+    assert!(error.to_string().contains("13 bytes are not a number"), "it is never skipped: {error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hub_goes_on_with_what_one_replica_had() {
+async fn a_hub_recovers_from_one_replica() {
     let (_keep, dir) = founded();
     for (options, numbers) in [(Options::default(), 0..10), (often(), 10..100)] {
         let raft = open_with(&dir, options).await.unwrap();
@@ -176,20 +176,21 @@ async fn a_hub_goes_on_with_what_one_replica_had() {
         let (id, index) = (raft.id(), raft.applied().borrow().index);
         assert!(matches!(hub_raft::read(&dir, List::default()), Err(OpenError::InUse { .. })));
         raft.shutdown().await;
-        let left = hub_raft::read(&dir, List::default()).unwrap();
-        assert_eq!((left.index, left.replicas), (index, [id].into()));
-        assert_eq!(*left.machine.0, (0..numbers.end).collect::<Vec<_>>());
+        let salvaged = hub_raft::read(&dir, List::default()).unwrap();
+        assert_eq!((salvaged.index, salvaged.replicas), (index, [id].into()));
+        assert_eq!(*salvaged.machine.0, (0..numbers.end).collect::<Vec<_>>());
     }
-    let left = hub_raft::read(&dir, List::default()).unwrap();
+    let salvaged = hub_raft::read(&dir, List::default()).unwrap();
     let other = dir.join("other");
     let id =
-        hub_raft::found_with(&other, &left.machine.snapshot(), (1_000, left.index), left.replicas.clone()).unwrap();
-    let begun = open(&other).await;
-    assert_eq!((begun.id(), list(&begun)), (id, (0..100).collect()));
-    assert!(left.replicas.iter().all(|id| begun.was_removed(*id)), "those of before take no part");
-    assert!(propose(&begun, 100).await > left.index);
-    begun.shutdown().await;
-    drop(begun);
+        hub_raft::found_with(&other, &salvaged.machine.snapshot(), (1_000, salvaged.index), salvaged.replicas.clone())
+            .unwrap();
+    let restored = open(&other).await;
+    assert_eq!((restored.id(), list(&restored)), (id, (0..100).collect()));
+    assert!(salvaged.replicas.iter().all(|id| restored.was_removed(*id)), "the old replicas are removed");
+    assert!(propose(&restored, 100).await > salvaged.index);
+    restored.shutdown().await;
+    drop(restored);
     assert_eq!(list(&open_with(&other, often()).await.unwrap()), (0..=100).collect::<Vec<_>>());
 }
 
@@ -214,7 +215,7 @@ async fn after_shutdown_everything_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_too_large_is_refused_and_nothing_is_written() {
+async fn an_oversized_entry_is_rejected_without_writing() {
     let (_keep, dir) = founded();
     let raft = open(&dir).await;
     let before = raft.applied().borrow().index;
@@ -224,7 +225,7 @@ async fn what_is_too_large_is_refused_and_nothing_is_written() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_directory_is_made_once_and_used_once() {
+async fn a_directory_is_initialized_once_and_opened_once() {
     let (_keep, dir) = founded();
     assert!(matches!(hub_raft::found(&dir), Err(InitError::Exists { .. })));
     let raft = open(&dir).await;
@@ -235,5 +236,5 @@ async fn a_directory_is_made_once_and_used_once() {
     let empty = tempfile::tempdir().unwrap();
     let error = Raft::open(empty.path(), List::default(), Alone, Options::default()).await.err().unwrap();
     assert!(error.to_string().contains("drover hub init"), "{error}");
-    assert_eq!(std::fs::read_dir(empty.path()).unwrap().count(), 0, "opening makes nothing");
+    assert_eq!(std::fs::read_dir(empty.path()).unwrap().count(), 0, "opening creates no files");
 }

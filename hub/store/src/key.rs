@@ -1,4 +1,4 @@
-//! The key that seals secrets at rest, and its file.
+//! The key that encrypts ("seals") secrets at rest, and its file.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -13,22 +13,22 @@ use zeroize::Zeroizing;
 use crate::error::KeyError;
 
 const KEY_BYTES: usize = 32;
-/// First line of the file; the second is the key, hexadecimal.
+/// First line of the key file. The second line is the key in hexadecimal.
 const HEADER: &str = "drover sealing key v1";
 
-/// A 256-bit key for AES-GCM. It is never shown.
+/// An AES-256-GCM key. It is never printed.
 pub struct SealingKey {
     key: RandomizedNonceKey,
 }
 
-/// Bytes could not be sealed or opened.
+/// Encryption or decryption failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
-    /// The system has no random numbers, or there are more than 64 GiB.
-    #[error("bytes cannot be sealed: the system gives no random numbers")]
+    /// The system's random number generator failed, or the input exceeds 64 GiB.
+    #[error("encryption failed: the system's random number generator is unavailable")]
     Seal,
-    /// Sealed bytes are not from this key, for this purpose, or not whole.
-    #[error("sealed bytes cannot be opened: they were changed, or sealed with another key")]
+    /// The key or the purpose differs, or the data was modified.
+    #[error("decryption failed: the data was modified or encrypted with another key")]
     Open,
 }
 
@@ -39,15 +39,12 @@ impl fmt::Debug for SealingKey {
 }
 
 impl SealingKey {
-    /// Makes a random key and its file, readable for its owner alone. The file is on disk when
-    /// this returns.
-    ///
-    /// # Errors
-    /// Where the file exists or cannot be written.
+    /// Generates a key and writes it durably to a new file that only its owner can read.
     pub fn create(path: &Path) -> Result<Self, KeyError> {
         let io = |source| KeyError::Io { path: path.to_owned(), source };
         let mut bytes = Zeroizing::new([0; KEY_BYTES]);
-        rand::fill(bytes.as_mut()).map_err(|_| io(std::io::Error::other("no random numbers")))?;
+        rand::fill(bytes.as_mut())
+            .map_err(|_| io(std::io::Error::other("the random number generator is unavailable")))?;
         let text = Zeroizing::new(format!("{HEADER}\n{}\n", *Zeroizing::new(hex::encode(bytes.as_ref()))));
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(io)?;
         file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(io)?;
@@ -56,10 +53,7 @@ impl SealingKey {
         Self::from_bytes(&bytes).ok_or_else(|| KeyError::Malformed { path: path.to_owned() })
     }
 
-    /// Reads the file that [`SealingKey::create`] made.
-    ///
-    /// # Errors
-    /// Where it cannot be read, is no key, or others may read it.
+    /// Reads a key file. Fails if other users can read it.
     pub fn load(path: &Path) -> Result<Self, KeyError> {
         let io = |source| KeyError::Io { path: path.to_owned(), source };
         let mode = fs::metadata(path).map_err(io)?.permissions().mode() & 0o777;
@@ -81,11 +75,8 @@ impl SealingKey {
         Some(Self { key: RandomizedNonceKey::new(&AES_256_GCM, bytes).ok()? })
     }
 
-    /// Seals bytes for a purpose: nonce, ciphertext and tag. [`SealingKey::open`] opens them
-    /// only for the same purpose, which itself is not part of the result.
-    ///
-    /// # Errors
-    /// [`SealError::Seal`].
+    /// Encrypts `bytes` into nonce, ciphertext and tag. `purpose` is associated data: it is not stored, and
+    /// [`SealingKey::open`] must be given the same value.
     pub fn seal(&self, purpose: &[u8], bytes: &[u8]) -> Result<Vec<u8>, SealError> {
         let mut body = bytes.to_vec();
         let nonce = self.key.seal_in_place_append_tag(Aad::from(purpose), &mut body);
@@ -96,10 +87,7 @@ impl SealingKey {
         Ok(sealed)
     }
 
-    /// Opens what [`SealingKey::seal`] made.
-    ///
-    /// # Errors
-    /// Where a bit of it or of the purpose differs, or the key.
+    /// Decrypts and authenticates the output of [`SealingKey::seal`].
     pub fn open(&self, purpose: &[u8], sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>, SealError> {
         let (nonce, body) = sealed.split_first_chunk::<NONCE_LEN>().ok_or(SealError::Open)?;
         let mut body = Zeroizing::new(body.to_vec());
@@ -117,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_is_private_and_made_once() {
+    fn the_key_file_is_private_and_never_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("seal.key");
         let sealed = SealingKey::create(&path).unwrap().seal(b"a", b"plain").unwrap();
@@ -133,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_refused() {
+    fn rejects_a_malformed_key_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("seal.key");
         SealingKey::create(&path).unwrap();
@@ -145,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn every_changed_bit_of_sealed_bytes_is_noticed() {
+    fn detects_any_change_to_sealed_bytes() {
         let dir = tempfile::tempdir().unwrap();
         let key = SealingKey::create(&dir.path().join("one")).unwrap();
         let other = SealingKey::create(&dir.path().join("two")).unwrap();

@@ -1,8 +1,8 @@
-//! The bodies of the hub, by digest: objects, secrets, variants, variables and catalogs.
+//! The hub's content-addressed store for objects, Secrets, variants, variables and catalogs ("bodies").
 //!
-//! The log carries digests; what they stand for lies here. A body that was put is on disk before
-//! [`Store::put`] returns, and what [`Store::get`] returns has the digest that was asked for.
-//! Bodies of kind [`Kind::Secret`] are sealed with a key from a file of its own.
+//! The Raft log carries only digests, and the content is stored here. [`Store::put`] returns after the fsync, and
+//! [`Store::get`] verifies the digest. Bodies of kind [`Kind::Secret`] are encrypted with a key kept in a separate
+//! file.
 //!
 //! All calls block: call them from `spawn_blocking`.
 

@@ -1,11 +1,12 @@
-//! The database of bodies.
+//! Stores bodies by digest in a redb database.
 
 use std::fmt;
 use std::fs;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use proto_model::{Digest, limits};
 use redb::{Builder, Database, DatabaseError, ReadableDatabase, TableDefinition};
 
@@ -18,13 +19,13 @@ const BODIES: TableDefinition<&[u8; 32], &[u8]> = TableDefinition::new("bodies")
 /// Name → bytes.
 const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
 const FORMAT: &str = "format";
-/// Something sealed, by which a wrong key is noticed at the start and not at the first secret.
+/// An encrypted value that reveals a wrong key at startup instead of at the first Secret.
 const PROBE: &str = "probe";
 const PROBE_BYTES: &[u8] = b"drover";
 
 const FILE: &str = "bodies.redb";
 
-/// How the database is opened, at the start and again after a failure.
+/// Opens the database, at startup and again after an I/O failure.
 type Opener = Box<dyn Fn() -> Result<Database, DatabaseError> + Send + Sync>;
 
 /// Bodies by digest. Clones share one database.
@@ -37,7 +38,7 @@ struct Shared {
     path: PathBuf,
     key: SealingKey,
     opener: Opener,
-    /// `None` where opening it again after a failure has failed so far.
+    /// `None` while reopening after a failure has not succeeded.
     database: RwLock<Option<Database>>,
 }
 
@@ -48,15 +49,12 @@ impl fmt::Debug for Store {
 }
 
 impl Store {
-    /// Opens the store in a directory, and makes it where there is none: a replica without bodies
-    /// fetches what it misses.
-    ///
-    /// # Errors
-    /// [`StoreError::WrongKey`] where it was made with another key; else the file cannot be used.
+    /// Opens the store in a directory, creating it if missing: a replica fetches missing bodies from its peers. Fails
+    /// with [`StoreError::WrongKey`] if the store was created with another key.
     pub fn open(dir: &Path, key: SealingKey) -> Result<Self, StoreError> {
         let path = dir.join(FILE);
-        let made = fs::create_dir_all(dir);
-        made.map_err(|source| StoreError::Read { path: path.clone(), source: Box::new(redb::Error::Io(source)) })?;
+        let created = fs::create_dir_all(dir);
+        created.map_err(|source| StoreError::Read { path: path.clone(), source: Box::new(redb::Error::Io(source)) })?;
         let at = path.clone();
         let opener = move || Builder::new().set_cache_size(limits::BODY_CACHE_BYTES).create(&at);
         Self::open_with(path, key, Box::new(opener))
@@ -69,13 +67,12 @@ impl Store {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// Stores bodies in one transaction, which is on disk when this returns: all or none. What is
-    /// there already is left, unless it is damaged or a secret that was not sealed.
+    /// Stores bodies atomically and durably. An existing body is rewritten only if it is corrupt, or is now a secret
+    /// and not yet encrypted.
     ///
     /// # Errors
-    /// Nothing was stored: bytes that differ from their digest, a body above
-    /// [`limits::BODY_BYTES_MAX`], or the disk refused. After the last the store goes on reading,
-    /// and a later call may succeed.
+    /// A digest does not match, a body exceeds [`limits::BODY_BYTES_MAX`], or the disk failed. Nothing is stored then.
+    /// Reads keep working, and a later call may succeed.
     pub fn put(&self, bodies: &[(Digest, Kind, &[u8])]) -> Result<(), StoreError> {
         for (digest, _, body) in bodies {
             if body.len() > limits::BODY_BYTES_MAX {
@@ -105,7 +102,7 @@ impl Store {
         })
     }
 
-    /// Whether a body lies here whole, and sealed if it has to be.
+    /// Whether a body is stored intact, and encrypted if `wanted` requires that.
     fn holds(&self, digest: &Digest, wanted: Kind) -> Result<bool, StoreError> {
         let Some(record) = self.record(digest)? else { return Ok(false) };
         let sealed = |kind| kind == Kind::Secret;
@@ -113,38 +110,25 @@ impl Store {
         Ok(fits && record::decode(digest, &record, &self.shared.key).is_ok())
     }
 
-    /// A body; `None` where it is not here.
-    ///
-    /// # Errors
-    /// [`StoreError::Damaged`] naming the digest where what lies here is not the body.
+    /// Reads a body and verifies its digest; `None` if it is not stored.
     pub fn get(&self, digest: &Digest) -> Result<Option<Arc<[u8]>>, StoreError> {
         let Some(record) = self.record(digest)? else { return Ok(None) };
         let body = record::decode(digest, &record, &self.shared.key);
-        body.map(|body| Some(body.into())).map_err(|why| self.damaged(digest, why))
+        body.map(|body| Some(body.into())).map_err(|reason| self.damaged(digest, reason))
     }
 
-    /// What kind of body lies here; `None` where it is not here. Whoever answers people asks this
-    /// first, and returns no [`Kind::Secret`].
-    ///
-    /// # Errors
-    /// Where it cannot be read.
+    /// The kind of a stored body. APIs must check it first and never return a [`Kind::Secret`].
     pub fn kind(&self, digest: &Digest) -> Result<Option<Kind>, StoreError> {
         let Some(record) = self.record(digest)? else { return Ok(None) };
-        record::kind(&record).map(Some).map_err(|why| self.damaged(digest, why))
+        record::kind(&record).map(Some).map_err(|reason| self.damaged(digest, reason))
     }
 
-    /// Whether a body lies here (whole or not).
-    ///
-    /// # Errors
-    /// Where it cannot be read.
+    /// Whether a body is stored, without verifying it.
     pub fn has(&self, digest: &Digest) -> Result<bool, StoreError> {
         Ok(self.missing([*digest])?.is_empty())
     }
 
-    /// Those of the digests whose bodies do not lie here, in their order.
-    ///
-    /// # Errors
-    /// Where it cannot be read.
+    /// Returns the digests that are not stored, in the given order.
     pub fn missing(&self, digests: impl IntoIterator<Item = Digest>) -> Result<Vec<Digest>, StoreError> {
         let digests: Vec<Digest> = digests.into_iter().collect();
         self.shared.read(|database| {
@@ -159,11 +143,7 @@ impl Store {
         })
     }
 
-    /// The digests of at most `count` bodies after `after`, in order: the next page begins after
-    /// the last of this one.
-    ///
-    /// # Errors
-    /// Where it cannot be read.
+    /// Lists one page of at most `count` digests after `after`, in order.
     pub fn list(&self, after: Option<&Digest>, count: usize) -> Result<Vec<Digest>, StoreError> {
         self.shared.read(|database| {
             let table = database.begin_read()?.open_table(BODIES)?;
@@ -173,10 +153,7 @@ impl Store {
         })
     }
 
-    /// Removes bodies, durably; those that are not here are no error. How many there were.
-    ///
-    /// # Errors
-    /// Nothing was removed: the disk refused.
+    /// Removes bodies atomically and durably, and returns how many of them existed.
     pub fn collect(&self, digests: &[Digest]) -> Result<usize, StoreError> {
         self.shared.write(|write| {
             let mut table = write.open_table(BODIES)?;
@@ -195,13 +172,13 @@ impl Store {
         })
     }
 
-    fn damaged(&self, digest: &Digest, why: &'static str) -> StoreError {
-        StoreError::Damaged { digest: *digest, path: self.shared.path.clone(), why }
+    fn damaged(&self, digest: &Digest, reason: &'static str) -> StoreError {
+        StoreError::Damaged { digest: *digest, path: self.shared.path.clone(), reason }
     }
 }
 
 impl Shared {
-    /// Makes the tables of a new database, or checks those of an old one.
+    /// Initializes a new database, or checks the version and key of an existing one.
     fn found(&self) -> Result<(), StoreError> {
         let found = self.read(|database| {
             let read = database.begin_read()?;
@@ -235,42 +212,42 @@ impl Shared {
         }
     }
 
-    /// Reads. Where the database refuses (it does so for ever after one failure of the disk), it
-    /// is opened again and asked once more.
+    /// Runs a read. redb fails permanently after one I/O error, so the database is then reopened and the read retried
+    /// once.
     fn read<T>(&self, read: impl Fn(&Database) -> Result<T, redb::Error>) -> Result<T, StoreError> {
-        let first = self.database.read().unwrap_or_else(PoisonError::into_inner).as_ref().map(&read);
+        let first = self.database.read().as_ref().map(&read);
         match first {
             Some(Ok(value)) => return Ok(value),
             Some(Err(error)) if !latches(&error) => return Err(self.unread(error)),
             Some(Err(_)) | None => self.reopen()?,
         }
-        let again = self.database.read().unwrap_or_else(PoisonError::into_inner);
-        let database = again.as_ref().ok_or_else(|| self.unread(redb::Error::DatabaseClosed))?;
+        let reopened = self.database.read();
+        let database = reopened.as_ref().ok_or_else(|| self.unread(redb::Error::DatabaseClosed))?;
         read(database).map_err(|error| self.unread(error))
     }
 
-    /// Writes in one durable transaction. After a failure the database is opened again, so that
-    /// reading goes on; the write is for the caller to repeat.
+    /// Writes in one durable transaction. After a failure the database is reopened so that reads keep working. The
+    /// caller must retry the write.
     fn write<T>(&self, change: impl Fn(&redb::WriteTransaction) -> Result<T, redb::Error>) -> Result<T, StoreError> {
-        if self.database.read().unwrap_or_else(PoisonError::into_inner).is_none() {
+        if self.database.read().is_none() {
             self.reopen()?;
         }
         let result = {
-            let guard = self.database.read().unwrap_or_else(PoisonError::into_inner);
+            let guard = self.database.read();
             let database = guard.as_ref().ok_or_else(|| self.unread(redb::Error::DatabaseClosed))?;
             commit(database, change)
         };
         result.map_err(|error| {
             if let Err(error) = self.reopen() {
-                tracing::error!(%error, "the store of bodies cannot be opened again yet");
+                tracing::error!(%error, "cannot reopen the body store yet");
             }
             self.unwritten(error)
         })
     }
 
     fn reopen(&self) -> Result<(), StoreError> {
-        let mut database = self.database.write().unwrap_or_else(PoisonError::into_inner);
-        // The old one goes first: it holds the lock on the file.
+        let mut database = self.database.write();
+        // Drop the old handle first, because it holds the file lock.
         *database = None;
         let opened = (self.opener)().map_err(|error| match error {
             DatabaseError::DatabaseAlreadyOpen => StoreError::InUse { path: self.path.clone() },
@@ -294,18 +271,17 @@ fn commit<T>(
     change: impl Fn(&redb::WriteTransaction) -> Result<T, redb::Error>,
 ) -> Result<T, redb::Error> {
     let mut write = database.begin_write()?;
-    // A store of gigabytes opens at once after a crash, for a second sync per commit.
+    // Costs a second fsync per commit, but lets a large store open immediately after a crash.
     write.set_quick_repair(true);
     let value = change(&write)?;
     write.commit()?;
     Ok(value)
 }
 
-/// Whether the database answers nothing any more after this error.
+/// Whether redb rejects every further call after this error.
 fn latches(error: &redb::Error) -> bool {
     matches!(error, redb::Error::Io(_) | redb::Error::PreviousIo | redb::Error::DatabaseClosed)
 }
 
 #[cfg(test)]
-#[path = "store_tests.rs"]
 mod tests;

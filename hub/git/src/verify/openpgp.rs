@@ -1,7 +1,7 @@
-//! OpenPGP signatures, as Git makes them with gpg.
+//! Verifies OpenPGP signatures made by Git with gpg.
 //!
-//! The crate checks signatures; what a key may do, and for how long, is worked out here from the
-//! signatures that its owner made on it.
+//! The `pgp` crate checks the cryptography. Key usage, expiry and revocation are derived here from the key's
+//! self-signatures.
 
 use pgp::composed::{Deserializable as _, DetachedSignature, SignedPublicKey, SignedPublicSubKey};
 use pgp::crypto::hash::HashAlgorithm;
@@ -13,46 +13,45 @@ use crate::error::Distrust;
 
 pub(super) type Key = SignedPublicKey;
 
-/// The keys of an armored block.
+/// Parses the keys in an armored block.
 pub(super) fn parse(block: &str) -> Result<Vec<Key>, String> {
-    let wrong = |error: pgp::errors::Error| format!("this OpenPGP key: {error}");
-    let (keys, _) = SignedPublicKey::from_armor_many(block.as_bytes()).map_err(wrong)?;
-    let keys = keys.collect::<Result<Vec<_>, _>>().map_err(wrong)?;
-    if keys.is_empty() { Err("this block holds no OpenPGP key".to_owned()) } else { Ok(keys) }
+    let invalid = |error: pgp::errors::Error| format!("invalid OpenPGP key: {error}");
+    let (keys, _) = SignedPublicKey::from_armor_many(block.as_bytes()).map_err(invalid)?;
+    let keys = keys.collect::<Result<Vec<_>, _>>().map_err(invalid)?;
+    if keys.is_empty() { Err("this block contains no OpenPGP key".to_owned()) } else { Ok(keys) }
 }
 
-/// Whether one of the keys signed `payload`, and may still sign at `now`, in seconds since 1970.
+/// Checks that one of the keys signed `payload` and is still valid at `now` (Unix seconds).
 pub(super) fn verify(keys: &[Key], signature: &str, payload: &[u8], now: i64) -> Result<(), Distrust> {
-    let bad = |error: pgp::errors::Error| Distrust::Bad(error.to_string());
-    let (signature, _) = DetachedSignature::from_armor_single(signature.as_bytes()).map_err(bad)?;
+    let invalid = |error: pgp::errors::Error| Distrust::Bad(error.to_string());
+    let (signature, _) = DetachedSignature::from_armor_single(signature.as_bytes()).map_err(invalid)?;
     let signature = signature.signature;
     if !matches!(signature.typ(), Some(SignatureType::Binary | SignatureType::Text)) {
-        return Err(Distrust::Bad("it is no signature of a document".to_owned()));
+        return Err(Distrust::Bad("it is not a document signature".to_owned()));
     }
     if !signature.hash_alg().is_some_and(is_strong) {
         return Err(Distrust::Unsupported("its hash is weaker than SHA-256".to_owned()));
     }
-    let mut judged = Vec::new();
+    let mut results = Vec::new();
     for key in keys {
         let subkeys = key.public_subkeys.iter().filter(|subkey| is_named(&signature, &subkey.key));
         for subkey in subkeys {
-            let good = signature.verify(&subkey.key, payload).map_err(bad);
-            judged.push(good.and_then(|()| judge(key, keys, Some(subkey), &signature, now)));
+            let verified = signature.verify(&subkey.key, payload).map_err(invalid);
+            results.push(verified.and_then(|()| judge(key, keys, Some(subkey), &signature, now)));
         }
         if is_named(&signature, &key.primary_key) {
-            let good = signature.verify(&key.primary_key, payload).map_err(bad);
-            judged.push(good.and_then(|()| judge(key, keys, None, &signature, now)));
+            let verified = signature.verify(&key.primary_key, payload).map_err(invalid);
+            results.push(verified.and_then(|()| judge(key, keys, None, &signature, now)));
         }
     }
-    verdict(judged, || issuer(&signature))
+    verdict(results, || issuer(&signature))
 }
 
-/// A key may stand there more than once, as it was before and as it is now: where one copy says that
-/// it was revoked, it was; else one that is good is enough.
-fn verdict(judged: Vec<Result<(), Distrust>>, issuer: impl FnOnce() -> String) -> Result<(), Distrust> {
+/// Combines the results for several copies of a key. A revocation in any copy wins; otherwise one valid copy is enough.
+fn verdict(results: Vec<Result<(), Distrust>>, issuer: impl FnOnce() -> String) -> Result<(), Distrust> {
     let is_revoked = |one: &Result<(), Distrust>| matches!(one, Err(Distrust::Revoked(_)));
-    let decides = judged.iter().position(is_revoked).or_else(|| judged.iter().position(Result::is_ok)).unwrap_or(0);
-    judged.into_iter().nth(decides).unwrap_or_else(|| Err(Distrust::UnknownKey(issuer())))
+    let deciding = results.iter().position(is_revoked).or_else(|| results.iter().position(Result::is_ok)).unwrap_or(0);
+    results.into_iter().nth(deciding).unwrap_or_else(|| Err(Distrust::UnknownKey(issuer())))
 }
 
 fn is_strong(hash: HashAlgorithm) -> bool {
@@ -66,7 +65,7 @@ fn is_strong(hash: HashAlgorithm) -> bool {
     )
 }
 
-/// Whether a signature says that it was made with this key.
+/// Whether the signature names this key as its issuer.
 fn is_named(signature: &Signature, key: &impl KeyDetails) -> bool {
     let fingerprints = signature.issuer_fingerprint();
     if fingerprints.is_empty() {
@@ -75,14 +74,14 @@ fn is_named(signature: &Signature, key: &impl KeyDetails) -> bool {
     fingerprints.into_iter().any(|fingerprint| *fingerprint == key.fingerprint())
 }
 
-/// Who a signature says that made it.
+/// The issuer's fingerprint or key id.
 fn issuer(signature: &Signature) -> String {
     let fingerprint = signature.issuer_fingerprint().first().map(ToString::to_string);
     let id = || signature.issuer_key_id().first().map(ToString::to_string);
-    fingerprint.or_else(id).unwrap_or_else(|| "without a name".to_owned())
+    fingerprint.or_else(id).unwrap_or_else(|| "(unnamed)".to_owned())
 }
 
-/// Whether the key that made a good signature may sign. `all` may hold other copies of it.
+/// Checks that the key behind a correct signature is valid for signing. `all` may contain other copies of it.
 fn judge(
     key: &Key,
     all: &[Key],
@@ -97,16 +96,18 @@ fn judge(
     if revocations.any(|revocation| revocation.verify_key(primary).is_ok()) {
         return Err(Distrust::Revoked(name()));
     }
-    let about = about(key).ok_or_else(|| Distrust::Bad("its key says nothing about itself".to_owned()))?;
-    if has_ended(about, secs(primary.created_at()), now) {
+    let self_signed = about(key).ok_or_else(|| Distrust::Bad("its key has no valid self-signature".to_owned()))?;
+    if has_ended(self_signed, secs(primary.created_at()), now) {
         return Err(Distrust::Expired(name()));
     }
-    let (may_sign, born) = match subkey {
-        // A key that says nothing of its uses may be used for all.
-        None => (about.key_flags().sign() || about.key_flags() == KeyFlags::default(), primary.created_at()),
+    let (may_sign, key_created) = match subkey {
+        // A key without usage flags may be used for anything.
+        None => {
+            (self_signed.key_flags().sign() || self_signed.key_flags() == KeyFlags::default(), primary.created_at())
+        }
         Some(subkey) => {
-            let good = |binding: &&Signature| binding.verify_subkey_binding(primary, &subkey.key).is_ok();
-            let of = |kind| subkey.signatures.iter().filter(move |found| found.typ() == Some(kind)).filter(good);
+            let verified = |binding: &&Signature| binding.verify_subkey_binding(primary, &subkey.key).is_ok();
+            let of = |kind| subkey.signatures.iter().filter(move |found| found.typ() == Some(kind)).filter(verified);
             if of(SignatureType::SubkeyRevocation).next().is_some() {
                 return Err(Distrust::Revoked(name()));
             }
@@ -115,26 +116,27 @@ fn judge(
             if has_ended(binding, secs(subkey.key.created_at()), now) {
                 return Err(Distrust::Expired(name()));
             }
-            let back = binding.embedded_signature();
-            let is_mutual = back.is_some_and(|back| back.verify_primary_key_binding(&subkey.key, primary).is_ok());
+            let back_signature = binding.embedded_signature();
+            let is_mutual = back_signature
+                .is_some_and(|back_signature| back_signature.verify_primary_key_binding(&subkey.key, primary).is_ok());
             (binding.key_flags().sign() && is_mutual, subkey.key.created_at())
         }
     };
     if !may_sign {
         return Err(Distrust::Bad(format!("the key {} is not for signing", name())));
     }
-    let made = created(signature);
-    if made < secs(born) || made > now + limits::CLOCK_SKEW_SECS as i64 {
-        return Err(Distrust::Bad("it was made before its key, or in the future".to_owned()));
+    let signed_at = created(signature);
+    if signed_at < secs(key_created) || signed_at > now + limits::CLOCK_SKEW_SECS as i64 {
+        return Err(Distrust::Bad("it is dated before its key was created, or in the future".to_owned()));
     }
-    let life = signature.signature_expiration_time().map_or(0, |life| i64::from(life.as_secs()));
-    if life > 0 && made + life <= now {
+    let lifetime = signature.signature_expiration_time().map_or(0, |lifetime| i64::from(lifetime.as_secs()));
+    if lifetime > 0 && signed_at + lifetime <= now {
         return Err(Distrust::Expired(name()));
     }
     Ok(())
 }
 
-/// The newest of what a key's owner says about it: on the key itself, or on one of its names.
+/// The newest valid self-signature, on the key itself or on one of its user ids.
 fn about(key: &Key) -> Option<&Signature> {
     let primary = &key.primary_key;
     let direct = key.details.direct_signatures.iter();
@@ -148,10 +150,10 @@ fn about(key: &Key) -> Option<&Signature> {
     direct.chain(named).max_by_key(|found| created(found))
 }
 
-/// Whether a key that was made at `born` has expired.
-fn has_ended(about: &Signature, born: i64, now: i64) -> bool {
-    let life = about.key_expiration_time().map_or(0, |life| i64::from(life.as_secs()));
-    life > 0 && born + life <= now
+/// Whether a key created at `key_created` has expired.
+fn has_ended(self_signed: &Signature, key_created: i64, now: i64) -> bool {
+    let lifetime = self_signed.key_expiration_time().map_or(0, |lifetime| i64::from(lifetime.as_secs()));
+    lifetime > 0 && key_created + lifetime <= now
 }
 
 fn created(signature: &Signature) -> i64 {

@@ -1,20 +1,20 @@
-//! SSH signatures, as Git makes them with `gpg.format=ssh`.
+//! Verifies SSH signatures made by Git with `gpg.format=ssh`.
 
 use ssh_key::public::KeyData;
 use ssh_key::{HashAlg, PublicKey, SshSig};
 
 use crate::error::Distrust;
 
-/// What Git signs for.
+/// The signature namespace that Git uses.
 const NAMESPACE: &str = "git";
 
-/// One who may sign: a line of an `allowed_signers` file, or a public key alone.
+/// An allowed signer: an `allowed_signers` line or a bare public key.
 #[derive(Debug)]
 pub(super) struct Key {
     key: PublicKey,
-    /// What it may sign is something else.
+    /// The key's `namespaces` option excludes Git.
     is_for_other: bool,
-    /// From when and until when, in seconds since 1970.
+    /// Validity period, in Unix seconds.
     after: Option<i64>,
     before: Option<i64>,
 }
@@ -24,9 +24,9 @@ impl Key {
     pub(super) fn parse(line: &str) -> Result<Self, String> {
         let words = words(line);
         let start = words.iter().position(|word| is_key_type(word)).filter(|&start| start <= 2);
-        let start = start.ok_or("this is no SSH public key, no line of allowed_signers and no armored OpenPGP key")?;
+        let start = start.ok_or("expected an SSH public key, an allowed_signers line or an armored OpenPGP key")?;
         let text = words[start..].join(" ");
-        let key = PublicKey::from_openssh(&text).map_err(|error| format!("this SSH public key: {error}"))?;
+        let key = PublicKey::from_openssh(&text).map_err(|error| format!("invalid SSH public key: {error}"))?;
         let mut found = Self { key, is_for_other: false, after: None, before: None };
         if start == 2 {
             for option in split(&words[1], |c| c == ',') {
@@ -45,7 +45,7 @@ impl Key {
             }
             "valid-after" => self.after = Some(time(name, value)?),
             "valid-before" => self.before = Some(time(name, value)?),
-            _ => return Err(format!("the option {name:?} is not supported: give a key without it")),
+            _ => return Err(format!("option {name:?} is not supported: remove it")),
         }
         Ok(())
     }
@@ -55,28 +55,28 @@ impl Key {
     }
 }
 
-/// Whether one of the keys signed `payload` at `time`, in seconds since 1970.
+/// Checks that one of the keys signed `payload` and was valid at `time` (Unix seconds).
 pub(super) fn verify(keys: &[Key], signature: &str, payload: &[u8], time: i64) -> Result<(), Distrust> {
-    let bad = |error: ssh_key::Error| match error {
+    let invalid = |error: ssh_key::Error| match error {
         ssh_key::Error::AlgorithmUnknown | ssh_key::Error::AlgorithmUnsupported { .. } => {
             Distrust::Unsupported(error.to_string())
         }
         error => Distrust::Bad(error.to_string()),
     };
-    let signature = SshSig::from_pem(signature.trim_end().as_bytes()).map_err(bad)?;
-    let by: &KeyData = signature.public_key();
-    let fingerprint = by.fingerprint(HashAlg::Sha256).to_string();
-    let mut its = keys.iter().filter(|key| key.key.key_data() == by && !key.is_for_other).peekable();
-    let Some(first) = its.peek() else { return Err(Distrust::UnknownKey(fingerprint)) };
-    first.key.verify(NAMESPACE, payload, &signature).map_err(bad)?;
-    if its.any(|key| key.is_valid_at(time)) { Ok(()) } else { Err(Distrust::Expired(fingerprint)) }
+    let signature = SshSig::from_pem(signature.trim_end().as_bytes()).map_err(invalid)?;
+    let signer: &KeyData = signature.public_key();
+    let fingerprint = signer.fingerprint(HashAlg::Sha256).to_string();
+    let mut matching = keys.iter().filter(|key| key.key.key_data() == signer && !key.is_for_other).peekable();
+    let Some(first) = matching.peek() else { return Err(Distrust::UnknownKey(fingerprint)) };
+    first.key.verify(NAMESPACE, payload, &signature).map_err(invalid)?;
+    if matching.any(|key| key.is_valid_at(time)) { Ok(()) } else { Err(Distrust::Expired(fingerprint)) }
 }
 
 fn is_key_type(word: &str) -> bool {
     ["ssh-", "ecdsa-sha2-", "sk-ssh-", "sk-ecdsa-"].iter().any(|begin| word.starts_with(begin))
 }
 
-/// Words apart from one another, where they are not quoted.
+/// Splits at whitespace outside quotes.
 fn words(line: &str) -> Vec<String> {
     split(line, |c| c.is_whitespace())
 }
@@ -94,15 +94,14 @@ fn split(text: &str, at: impl Fn(char) -> bool) -> Vec<String> {
     parts
 }
 
-/// `YYYYMMDD[HHMM[SS]][Z]`, in seconds since 1970. Without `Z` it is taken as UTC too: the hub has
-/// no time zone of its own.
+/// Parses `YYYYMMDD[HHMM[SS]][Z]` into Unix seconds. Always UTC, because the hub has no time zone.
 fn time(name: &str, text: &str) -> Result<i64, String> {
-    let wrong = || format!("{name}: {text:?} is no time: write YYYYMMDD or YYYYMMDDHHMMSS");
+    let invalid = || format!("{name}: invalid time {text:?}: use YYYYMMDD or YYYYMMDDHHMMSS");
     let digits = text.trim_end_matches('Z');
     if !matches!(digits.len(), 8 | 12 | 14) || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(wrong());
+        return Err(invalid());
     }
     let padded = format!("{digits:0<14}+0000");
     let parsed = jiff::Timestamp::strptime("%Y%m%d%H%M%S%z", padded);
-    parsed.map(jiff::Timestamp::as_second).map_err(|_| wrong())
+    parsed.map(jiff::Timestamp::as_second).map_err(|_| invalid())
 }

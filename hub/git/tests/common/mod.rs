@@ -1,4 +1,4 @@
-//! Repositories made with the git program, and a server of them in a few lines of CGI.
+//! Test repositories made with the git program, and a small HTTP server around `git http-backend`.
 
 #![allow(
     dead_code,
@@ -19,10 +19,10 @@ use std::thread;
 use hub_git::{FetchError, Fetched, Fetcher, Source};
 use tempfile::TempDir;
 
-/// Set for a process of this program that is to be the child.
+/// Set when this test binary runs as the fetch child.
 pub(crate) const CHILD: &str = "HUB_GIT_CHILD";
 
-/// What the test `child` of each test program does.
+/// The body of the `child` test.
 pub(crate) fn child() {
     if std::env::var_os(CHILD).is_some() {
         let _ = hub_git::child_run();
@@ -67,7 +67,7 @@ impl Repo {
         std::fs::write(path, text).unwrap();
     }
 
-    /// Commits a file and gives the commit's id.
+    /// Commits a file and returns the commit id.
     pub(crate) fn commit(&self, path: &str, text: &str) -> String {
         self.write(path, text);
         self.git(&["add", "-A"]);
@@ -114,7 +114,7 @@ impl Mirror {
         Self { dir, source }
     }
 
-    /// Follows the branch `main` of a repository of this machine.
+    /// Follows the branch `main` of a local repository.
     pub(crate) fn main(repo: &Repo) -> Self {
         Self::of(repo.path().to_str().unwrap(), "main")
     }
@@ -127,7 +127,7 @@ impl Mirror {
         self.source.credentials = Some(path);
     }
 
-    /// Uses a folder of credentials with these files, readable by their owner alone.
+    /// Uses a credentials folder with these files, readable only by their owner.
     pub(crate) fn folder(&mut self, files: &[(&str, &str)]) {
         use std::os::unix::fs::PermissionsExt as _;
         let folder = self.dir.path().join("credentials");
@@ -145,28 +145,28 @@ impl Mirror {
     }
 }
 
-/// What was fetched before can still be read, whatever came after.
+/// Asserts that a previously fetched commit is still fully readable.
 pub(crate) async fn still_reads(mirror: &Mirror, commit: &str) {
     let tree = hub_git::read(&mirror.source.dir, commit, "", |_, _| true).await.unwrap();
     assert!(tree.snapshot.files.values().all(|file| file.bytes.is_some()));
 }
 
-/// How a server answers.
+/// The behaviour of a test server.
 #[derive(Clone)]
 pub(crate) enum Answer {
-    /// As Git does, to those who send this `Authorization` where it asks for one.
+    /// A normal Git server, optionally requiring this `Authorization` header.
     Git { root: PathBuf, asks: Option<&'static str> },
-    /// As Git does, until it is asked for content.
+    /// A Git server that fails when the pack is requested.
     Faulty { root: PathBuf, fault: Fault },
     /// With the protocol features of one kind of host.
     Host { root: PathBuf, host: Host },
-    /// Never.
+    /// Never responds.
     Hang,
-    /// The same bytes, whatever was asked.
+    /// Responds to every request with these bytes.
     Bytes(&'static [u8]),
-    /// That what was asked for lies below another URL.
+    /// Redirects to another base URL.
     Elsewhere(String),
-    /// That somebody must log in; and it notes the logins that it is shown, empty where there was none.
+    /// Always responds 401, and records each `Authorization` header (empty if missing).
     Nosy(Arc<Mutex<Vec<String>>>),
 }
 
@@ -197,16 +197,16 @@ impl Host {
     }
 }
 
-/// What goes wrong when content is asked for.
+/// A failure of the pack response.
 #[derive(Clone, Copy)]
 pub(crate) enum Fault {
     Hang,
     Status500,
-    /// The connection ends half-way.
+    /// The connection closes halfway.
     Close,
-    /// Bytes are not those that were sent.
+    /// Some bytes are flipped.
     Corrupt,
-    /// All is well, but the end takes its time.
+    /// The last bytes arrive after a delay.
     Slow,
 }
 
@@ -236,16 +236,16 @@ impl Fault {
     }
 }
 
-/// A server on a port that the system chose; its threads end with the test program.
-pub(crate) fn serve(answer: Answer) -> SocketAddr {
-    serve_over(answer, |stream| Some(Box::new(stream)))
+/// Starts a server on a free port. Its threads end with the test binary.
+pub(crate) fn serve(behavior: Answer) -> SocketAddr {
+    serve_over(behavior, |stream| Some(Box::new(stream)))
 }
 
 pub(crate) trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}
 
 pub(crate) fn serve_over(
-    answer: Answer,
+    behavior: Answer,
     over: impl Fn(TcpStream) -> Option<Box<dyn Stream>> + Send + Sync + 'static,
 ) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -253,10 +253,10 @@ pub(crate) fn serve_over(
     let over = Arc::new(over);
     thread::spawn(move || {
         for stream in listener.incoming() {
-            let (answer, over) = (answer.clone(), Arc::clone(&over));
+            let (behavior, over) = (behavior.clone(), Arc::clone(&over));
             thread::spawn(move || {
                 if let Some(mut stream) = over(stream.unwrap()) {
-                    respond(&mut *stream, &answer);
+                    respond(&mut *stream, &behavior);
                 }
             });
         }
@@ -266,16 +266,16 @@ pub(crate) fn serve_over(
 
 const ASKS: &[u8] = b"HTTP/1.1 401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"git\"\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
 
-fn respond(stream: &mut dyn Stream, answer: &Answer) {
+fn respond(stream: &mut dyn Stream, behavior: &Answer) {
     let Some(request) = Request::read(stream) else { return };
-    let response = match answer {
+    let response = match behavior {
         Answer::Hang => loop {
             thread::park();
         },
         Answer::Host { root, host } => host.respond(request, root),
         Answer::Bytes(bytes) => bytes.to_vec(),
         Answer::Elsewhere(base) => {
-            // What a query says may be a login.
+            // The query imitates a signed URL.
             let to = format!("{base}{}?{}&signature=s3cret", request.path, request.query);
             format!("HTTP/1.1 301 Moved\r\nLocation: {to}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
                 .into_bytes()
@@ -286,13 +286,13 @@ fn respond(stream: &mut dyn Stream, answer: &Answer) {
         }
         Answer::Faulty { root, fault } => {
             let response = request.run_backend(root);
-            let asks = request.body.windows(13).any(|part| part == b"command=fetch");
-            if asks { fault.respond(stream, response) } else { response }
+            let required = request.body.windows(13).any(|part| part == b"command=fetch");
+            if required { fault.respond(stream, response) } else { response }
         }
-        Answer::Git { root, asks } => {
+        Answer::Git { root, asks: required } => {
             let sent = request.headers.get("authorization").map(String::as_str);
-            match asks {
-                Some(asks) if sent != Some(asks) => ASKS.to_vec(),
+            match required {
+                Some(required) if sent != Some(required) => ASKS.to_vec(),
                 _ => request.run_backend(root),
             }
         }

@@ -1,4 +1,4 @@
-//! A machine for tests: the list of numbers that were proposed.
+//! A test state machine: the list of proposed numbers.
 
 #![allow(dead_code, clippy::expect_used, reason = "each test uses its part, and fails by panicking")]
 
@@ -14,9 +14,9 @@ pub(crate) struct List(pub(crate) Arc<Vec<u64>>);
 impl Machine for List {
     fn apply(&mut self, _index: u64, entry: &[u8]) -> Result<Vec<u8>, Stop> {
         if entry == b"panic" {
-            assert!(entry.is_empty(), "as asked");
+            assert!(entry.is_empty(), "requested panic");
         }
-        let number = entry.try_into().map_err(|_| Stop(format!("{} bytes are no number", entry.len())))?;
+        let number = entry.try_into().map_err(|_| Stop(format!("{} bytes are not a number", entry.len())))?;
         let list = Arc::make_mut(&mut self.0);
         list.push(u64::from_be_bytes(number));
         Ok((list.len() as u64).to_be_bytes().to_vec())
@@ -39,7 +39,7 @@ pub(crate) async fn open(dir: &Path) -> Raft<List> {
     open_with(dir, Options::default()).await.expect("it opens")
 }
 
-/// Opens, and where the last user of the directory has not quite gone yet, tries again.
+/// Opens a replica, retrying while the previous user of the directory is still closing it.
 pub(crate) async fn open_with(dir: &Path, options: Options) -> Result<Raft<List>, OpenError> {
     open_on(dir, Alone, options).await
 }

@@ -1,4 +1,4 @@
-//! Bodies through restarts, damage, a wrong key and a full disk.
+//! The store across restarts, corruption, a wrong key and a full disk.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -25,7 +25,7 @@ fn put(store: &Store, kind: Kind, body: &[u8]) -> Digest {
     digest
 }
 
-/// Changes what lies on disk for a digest, behind the store's back.
+/// Modifies a stored record directly.
 fn tamper(store: &Store, digest: &Digest, change: impl Fn(&mut Vec<u8>)) {
     let mut record = store.record(digest).unwrap().unwrap();
     change(&mut record);
@@ -55,18 +55,18 @@ fn bodies_of_every_kind_survive_a_restart() {
 }
 
 #[test]
-fn missing_list_and_collect() {
+fn missing_list_and_remove() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(&dir);
-    let mut held: Vec<_> = (0_u8..5).map(|n| put(&store, Kind::Object, &[n])).collect();
+    let mut stored: Vec<_> = (0_u8..5).map(|n| put(&store, Kind::Object, &[n])).collect();
     let absent = Digest::of(b"absent");
-    assert_eq!(store.missing([held[0], absent, held[1]]).unwrap(), [absent]);
-    assert!(store.has(&held[0]).unwrap() && !store.has(&absent).unwrap());
-    held.sort_unstable();
-    assert_eq!(store.list(None, 3).unwrap(), held[..3]);
-    assert_eq!(store.list(Some(&held[2]), 3).unwrap(), held[3..]);
-    assert_eq!(store.collect(&[held[0], absent, held[0]]).unwrap(), 1);
-    assert_eq!(store.missing(held.clone()).unwrap(), held[..1]);
+    assert_eq!(store.missing([stored[0], absent, stored[1]]).unwrap(), [absent]);
+    assert!(store.has(&stored[0]).unwrap() && !store.has(&absent).unwrap());
+    stored.sort_unstable();
+    assert_eq!(store.list(None, 3).unwrap(), stored[..3]);
+    assert_eq!(store.list(Some(&stored[2]), 3).unwrap(), stored[3..]);
+    assert_eq!(store.collect(&[stored[0], absent, stored[0]]).unwrap(), 1);
+    assert_eq!(store.missing(stored.clone()).unwrap(), stored[..1]);
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn a_put_is_all_or_nothing_and_may_be_repeated() {
 }
 
 #[test]
-fn every_changed_byte_is_noticed_and_a_put_repairs_it() {
+fn detects_every_changed_byte_and_a_put_repairs_it() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(&dir);
     for (kind, body) in [(Kind::Object, b"an object of some length"), (Kind::Secret, b"a secret of some length!")] {
@@ -95,7 +95,7 @@ fn every_changed_byte_is_noticed_and_a_put_repairs_it() {
         for at in 0..length {
             tamper(&store, &digest, |record| record[at] ^= 0x80);
             let error = store.get(&digest);
-            // A plain body under another plain kind is still that body.
+            // An unencrypted body stays readable if its kind changes to another unencrypted kind.
             if let Err(error) = error {
                 assert!(error.to_string().contains(&digest.to_string()), "{error}");
             } else {
@@ -129,7 +129,7 @@ fn secrets_are_sealed_and_bound_to_their_digest() {
     let moved = store.record(&other).unwrap().unwrap();
     tamper(&store, &digest, |record| record.clone_from(&moved));
     let error = store.get(&digest).unwrap_err().to_string();
-    assert!(error.contains("seal does not open") && !error.contains("secret of"), "{error}");
+    assert!(error.contains("decryption failed") && !error.contains("secret of"), "{error}");
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn a_later_format_is_refused() {
     assert!(matches!(error, StoreError::Version { found: 9, .. }), "{error}");
 }
 
-/// A disk in memory that can be full (what is there may be overwritten) or dead.
+/// An in-memory disk that can be full (overwrites still work) or dead.
 #[derive(Debug, Clone, Default)]
 struct Memory {
     bytes: Arc<Mutex<Vec<u8>>>,
@@ -222,20 +222,20 @@ fn on(memory: &Memory, key: SealingKey) -> Store {
 }
 
 #[test]
-fn a_full_disk_is_told_reading_goes_on_and_writing_comes_back() {
+fn a_full_disk_fails_writes_but_not_reads() {
     let dir = tempfile::tempdir().unwrap();
     let memory = Memory::default();
     let store = on(&memory, key(&dir));
-    let held = put(&store, Kind::Secret, b"held");
+    let stored = put(&store, Kind::Secret, b"held");
     memory.full.store(true, Ordering::SeqCst);
-    // Bytes that do not compress, more than the file has room for.
+    // Incompressible, and larger than the file's free space.
     let mut bulk = vec![0; 8 * 1024 * 1024];
     aws_lc_rs::rand::fill(&mut bulk).unwrap();
     let digest = Digest::of(&bulk);
     for _ in 0..2 {
         let error = store.put(&[(digest, Kind::Object, &bulk)]).unwrap_err();
         assert!(matches!(error, StoreError::Write { .. }) && error.to_string().contains("memory"), "{error}");
-        assert_eq!(&*store.get(&held).unwrap().unwrap(), b"held");
+        assert_eq!(&*store.get(&stored).unwrap().unwrap(), b"held");
         assert!(!store.has(&digest).unwrap());
     }
     memory.full.store(false, Ordering::SeqCst);
@@ -244,16 +244,16 @@ fn a_full_disk_is_told_reading_goes_on_and_writing_comes_back() {
 }
 
 #[test]
-fn a_disk_that_was_away_is_taken_up_again() {
+fn recovers_when_the_disk_returns() {
     let dir = tempfile::tempdir().unwrap();
     let memory = Memory::default();
     let store = on(&memory, key(&dir));
-    let held = put(&store, Kind::Object, b"held");
+    let stored = put(&store, Kind::Object, b"held");
     memory.dead.store(true, Ordering::SeqCst);
     let body = b"new";
     assert!(store.put(&[(Digest::of(body), Kind::Object, body)]).is_err());
-    assert!(matches!(store.get(&held), Err(StoreError::Read { .. })));
+    assert!(matches!(store.get(&stored), Err(StoreError::Read { .. })));
     memory.dead.store(false, Ordering::SeqCst);
-    assert_eq!(&*store.get(&held).unwrap().unwrap(), b"held");
+    assert_eq!(&*store.get(&stored).unwrap().unwrap(), b"held");
     put(&store, Kind::Object, body);
 }

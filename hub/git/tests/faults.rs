@@ -1,5 +1,4 @@
-//! Servers and repositories that misbehave: each is a clear error at a stated limit, and what was
-//! fetched before can still be read.
+//! Misbehaving servers and repositories. Each gives a clear error, and earlier commits stay readable.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -16,7 +15,7 @@ use hub_core::source::tree::Mode;
 use hub_git::{FetchError, ReadError, fill, is_descendant, read};
 use proto_model::limits;
 
-/// A mirror of a good repository, whose server then goes bad.
+/// A mirror with one good commit, whose server is then replaced by a faulty one.
 struct Turned {
     repo: Repo,
     mirror: Mirror,
@@ -27,25 +26,25 @@ impl Turned {
     async fn new() -> Self {
         let repo = Repo::new();
         let good = repo.commit("a.yaml", "good");
-        let answer = Answer::Git { root: repo.path().to_owned(), asks: None };
-        let mut mirror = Mirror::of(&format!("http://{}/.git", serve(answer)), "main");
+        let behavior = Answer::Git { root: repo.path().to_owned(), asks: None };
+        let mut mirror = Mirror::of(&format!("http://{}/.git", serve(behavior)), "main");
         assert_eq!(fetch(&mirror.source).await.unwrap().commit, good);
         mirror.source.accepted = Some(good.clone());
         repo.commit("a.yaml", &"bad ".repeat(50_000));
         Self { repo, mirror, good }
     }
 
-    /// From now on another server answers.
-    fn meets(&mut self, answer: Answer) {
-        self.mirror.source.url = format!("http://{}/.git", serve(answer));
+    /// Points the source at a new server.
+    fn meets(&mut self, behavior: Answer) {
+        self.mirror.source.url = format!("http://{}/.git", serve(behavior));
     }
 
-    /// The same server, with a fault once it is asked for content.
+    /// Serves the same repository, but fails when the pack is requested.
     fn fails(&mut self, fault: Fault) {
         self.meets(Answer::Faulty { root: self.repo.path().to_owned(), fault });
     }
 
-    /// The error, in which nothing of what was good is lost; and a good server mends it.
+    /// Returns the fetch error, after checking that the good commit stays readable and that a healthy server recovers.
     async fn error(mut self, deadline: Duration) -> FetchError {
         let error = fetcher().deadline(deadline).fetch(&self.mirror.source).await.unwrap_err();
         assert!(error.to_string().contains(&self.mirror.source.url), "{error}");
@@ -62,42 +61,42 @@ const LONG: Duration = Duration::from_secs(60);
 #[tokio::test]
 async fn a_git_server_that_hangs() {
     for fault in [None, Some(Fault::Hang)] {
-        let mut turned = Turned::new().await;
+        let mut fixture = Turned::new().await;
         match fault {
-            None => turned.meets(Answer::Hang),
-            Some(fault) => turned.fails(fault),
+            None => fixture.meets(Answer::Hang),
+            Some(fault) => fixture.fails(fault),
         }
-        let error = turned.error(Duration::from_secs(2)).await;
+        let error = fixture.error(Duration::from_secs(2)).await;
         assert!(matches!(error, FetchError::Deadline { secs: 2, .. }), "{error}");
     }
 }
 
 #[tokio::test]
 async fn a_git_server_that_answers_500() {
-    let mut turned = Turned::new().await;
-    turned.fails(Fault::Status500);
-    let error = turned.error(LONG).await;
+    let mut fixture = Turned::new().await;
+    fixture.fails(Fault::Status500);
+    let error = fixture.error(LONG).await;
     assert!(matches!(error, FetchError::Unreachable { .. }) && error.to_string().contains("500"), "{error}");
 }
 
 #[tokio::test]
 async fn a_git_server_that_closes_in_the_middle() {
-    let mut turned = Turned::new().await;
-    turned.fails(Fault::Close);
-    let error = turned.error(LONG).await;
+    let mut fixture = Turned::new().await;
+    fixture.fails(Fault::Close);
+    let error = fixture.error(LONG).await;
     assert!(matches!(error, FetchError::Failed { .. } | FetchError::Unreachable { .. }), "{error}");
 }
 
 #[tokio::test]
 async fn a_git_server_that_sends_a_corrupt_pack() {
-    let mut turned = Turned::new().await;
-    turned.fails(Fault::Corrupt);
-    let error = turned.error(LONG).await;
+    let mut fixture = Turned::new().await;
+    fixture.fails(Fault::Corrupt);
+    let error = fixture.error(LONG).await;
     assert!(matches!(error, FetchError::Failed { .. }), "{error}");
 }
 
 #[tokio::test]
-async fn a_branch_that_vanishes() {
+async fn a_deleted_branch_is_reported() {
     let repo = Repo::new();
     let good = repo.commit("a.yaml", "good");
     repo.git(&["branch", "other"]);
@@ -111,9 +110,9 @@ async fn a_branch_that_vanishes() {
 }
 
 #[tokio::test]
-async fn a_force_push_is_seen_as_one() {
-    let mut turned = Turned::new().await;
-    let Turned { repo, mirror, good } = &mut turned;
+async fn detects_a_force_push() {
+    let mut fixture = Turned::new().await;
+    let Turned { repo, mirror, good } = &mut fixture;
     repo.git(&["checkout", "-q", "--orphan", "again"]);
     let forced = repo.commit("a.yaml", "forced");
     repo.git(&["branch", "-f", "main", "again"]);
@@ -123,7 +122,7 @@ async fn a_force_push_is_seen_as_one() {
 }
 
 #[tokio::test]
-async fn a_file_name_in_bad_utf8_is_no_path() {
+async fn a_non_utf8_file_name_is_marked_unnamed() {
     let repo = Repo::new();
     std::fs::write(repo.path().join(OsStr::from_bytes(b"\xfe\xff.yaml")), "x").unwrap();
     let head = repo.commit("a.yaml", "x");
@@ -135,7 +134,7 @@ async fn a_file_name_in_bad_utf8_is_no_path() {
     assert!(tree.snapshot.files.keys().all(|path| path.is_ascii()));
 }
 
-/// A repository with so many small files, made without a work tree.
+/// Creates a repository with `count` small files, without a work tree.
 fn with_files(count: usize) -> Repo {
     let repo = Repo::new();
     let mut import = Command::new("git")
@@ -166,27 +165,27 @@ async fn a_repository_of_100_000_files_is_read() {
     assert_eq!(snapshot.read("apps/199/99999.yaml").map(|bytes| bytes.to_vec()), Some(b"n: 99999".to_vec()));
 }
 
-/// The limit is [`limits::FETCH_BYTES_MAX`]; here it is lower.
+/// Uses a lower limit than [`limits::FETCH_BYTES_MAX`].
 #[tokio::test]
 async fn a_repository_that_is_larger_than_the_limit() {
-    let mut turned = Turned::new().await;
-    // What does not compress.
+    let mut fixture = Turned::new().await;
+    // Incompressible data.
     let noise: Vec<u8> =
         (0..1_000_000_u32).flat_map(|n| (n.wrapping_mul(2_654_435_761) ^ (n << 7)).to_le_bytes()).collect();
-    std::fs::write(turned.repo.path().join("noise"), noise).unwrap();
-    turned.repo.commit("b.yaml", "x");
-    turned.fails(Fault::Slow);
+    std::fs::write(fixture.repo.path().join("noise"), noise).unwrap();
+    fixture.repo.commit("b.yaml", "x");
+    fixture.fails(Fault::Slow);
     let limited = fetcher().bytes_max(100_000);
-    let error = limited.fetch(&turned.mirror.source).await.unwrap_err();
+    let error = limited.fetch(&fixture.mirror.source).await.unwrap_err();
     assert!(matches!(error, FetchError::TooLarge { max: 100_000, .. }), "{error}");
-    still_reads(&turned.mirror, &turned.good).await;
-    let packs = std::fs::read_dir(turned.mirror.git_dir().join("objects/pack")).unwrap();
+    still_reads(&fixture.mirror, &fixture.good).await;
+    let packs = std::fs::read_dir(fixture.mirror.git_dir().join("objects/pack")).unwrap();
     let bytes: u64 = packs.map(|entry| entry.unwrap().metadata().unwrap().len()).sum();
-    assert!(bytes < 100_000, "what was fetched in vain is removed: {bytes} bytes");
+    assert!(bytes < 100_000, "the aborted download is removed: {bytes} bytes");
     const { assert!(limits::FETCH_BYTES_MAX == 1 << 30) };
 }
 
-/// A repository whose `main` has a history of what does not compress, 200 KB a commit.
+/// Creates a history with 200 KB of incompressible data per commit.
 fn with_heavy_history(commits: u32) -> Repo {
     let repo = Repo::new();
     for n in 0..commits {
@@ -199,29 +198,29 @@ fn with_heavy_history(commits: u32) -> Repo {
     repo
 }
 
-/// Where it costs too much to look for the old head, it stays unknown; the new one is there.
+/// If the search for the old head exceeds a limit, ancestry stays unknown but the new head is usable.
 #[tokio::test]
-async fn a_history_that_is_too_large_or_too_slow_leaves_the_new_head() {
+async fn an_aborted_history_search_keeps_the_new_head() {
     let repo = with_heavy_history(40);
     let unrelated = "0123456789012345678901234567890123456789".to_owned();
     let limited = fetcher().bytes_max(2_000_000);
-    let answer = Answer::Git { root: repo.path().to_owned(), asks: None };
-    let mut mirror = Mirror::of(&format!("http://{}/.git", serve(answer)), "main");
+    let behavior = Answer::Git { root: repo.path().to_owned(), asks: None };
+    let mut mirror = Mirror::of(&format!("http://{}/.git", serve(behavior)), "main");
     mirror.source.accepted = Some(unrelated.clone());
     let head = limited.fetch(&mirror.source).await.unwrap();
     assert_eq!(head.commit, repo.head());
-    let known = is_descendant(&mirror.source.dir, &unrelated, &head.commit).await;
-    assert!(matches!(known, Err(ReadError::HistoryTooLong { .. })), "{known:?}");
+    let ancestry = is_descendant(&mirror.source.dir, &unrelated, &head.commit).await;
+    assert!(matches!(ancestry, Err(ReadError::HistoryTooLong { .. })), "{ancestry:?}");
     still_reads(&mirror, &head.commit).await;
-    // It is not looked for again, which would cost as much each time.
+    // The expensive search is not repeated.
     mirror.source.url =
         format!("http://{}/.git", serve(Answer::Faulty { root: repo.path().to_owned(), fault: Fault::Hang }));
     assert!(limited.fetch(&mirror.source).await.unwrap().unchanged);
 
-    // It takes too long, with another mirror.
+    // The same with the time limit, in a new mirror.
     let mut mirror = Mirror::main(&repo);
-    let answer = Answer::Git { root: repo.path().to_owned(), asks: None };
-    mirror.source.url = format!("http://{}/.git", serve(answer));
+    let behavior = Answer::Git { root: repo.path().to_owned(), asks: None };
+    mirror.source.url = format!("http://{}/.git", serve(behavior));
     let head = fetch(&mirror.source).await.unwrap().commit;
     mirror.source.accepted = Some(unrelated.clone());
     mirror.source.url =
@@ -230,48 +229,47 @@ async fn a_history_that_is_too_large_or_too_slow_leaves_the_new_head() {
     assert_eq!((fetched.commit, fetched.unchanged), (head, true));
 }
 
-/// A megabyte that becomes more than a process may hold.
+/// One megabyte that decompresses past the object size limit.
 #[tokio::test]
-async fn a_file_that_unpacks_to_more_than_is_held() {
-    let mut turned = Turned::new().await;
-    let file = std::fs::File::create(turned.repo.path().join("zeros")).unwrap();
+async fn a_decompression_bomb_is_rejected() {
+    let mut fixture = Turned::new().await;
+    let file = std::fs::File::create(fixture.repo.path().join("zeros")).unwrap();
     file.set_len(limits::FETCH_OBJECT_BYTES_MAX as u64 + 1).unwrap();
-    turned.repo.commit("b.yaml", "x");
-    turned.meets(Answer::Git { root: turned.repo.path().to_owned(), asks: None });
-    let error = fetch(&turned.mirror.source).await.unwrap_err();
+    fixture.repo.commit("b.yaml", "x");
+    fixture.meets(Answer::Git { root: fixture.repo.path().to_owned(), asks: None });
+    let error = fetch(&fixture.mirror.source).await.unwrap_err();
     let max = limits::FETCH_OBJECT_BYTES_MAX as u64;
-    assert_eq!(error, FetchError::TooMuchMemory { url: turned.mirror.source.url.clone(), max });
-    still_reads(&turned.mirror, &turned.good).await;
-}
-
-/// However it came to need it.
-#[tokio::test]
-async fn a_fetch_that_needs_more_memory_than_it_may() {
-    let mut turned = Turned::new().await;
-    turned.fails(Fault::Slow);
-    let error = fetcher().memory_bytes_max(1_000_000).fetch(&turned.mirror.source).await.unwrap_err();
-    assert_eq!(error, FetchError::TooMuchMemory { url: turned.mirror.source.url.clone(), max: 1_000_000 });
-    still_reads(&turned.mirror, &turned.good).await;
+    assert_eq!(error, FetchError::TooMuchMemory { url: fixture.mirror.source.url.clone(), max });
+    still_reads(&fixture.mirror, &fixture.good).await;
 }
 
 #[tokio::test]
-async fn a_mirror_with_many_packs_is_made_anew_and_keeps_what_was_accepted() {
+async fn a_fetch_stops_at_the_memory_limit() {
+    let mut fixture = Turned::new().await;
+    fixture.fails(Fault::Slow);
+    let error = fetcher().memory_bytes_max(1_000_000).fetch(&fixture.mirror.source).await.unwrap_err();
+    assert_eq!(error, FetchError::TooMuchMemory { url: fixture.mirror.source.url.clone(), max: 1_000_000 });
+    still_reads(&fixture.mirror, &fixture.good).await;
+}
+
+#[tokio::test]
+async fn a_mirror_with_many_packs_is_rebuilt_and_keeps_the_accepted_commit() {
     let repo = Repo::new();
     let first = repo.commit("a.yaml", "one");
     let mut mirror = Mirror::main(&repo);
     fetch(&mirror.source).await.unwrap();
     mirror.source.accepted = Some(first.clone());
     let packs = mirror.git_dir().join("objects/pack");
-    let of = |end: &str| {
+    let with_extension = |end: &str| {
         let files = std::fs::read_dir(&packs).unwrap().map(|f| f.unwrap().path());
         files.filter(|p| p.extension().is_some_and(|e| e == end)).collect::<Vec<_>>()
     };
-    let (pack, index) = (of("pack").remove(0), of("idx").remove(0));
+    let (pack, index) = (with_extension("pack").remove(0), with_extension("idx").remove(0));
     for n in 0..=limits::MIRROR_PACKS_MAX {
         std::fs::copy(&pack, packs.join(format!("pack-{n:040x}.pack"))).unwrap();
         std::fs::copy(&index, packs.join(format!("pack-{n:040x}.idx"))).unwrap();
     }
-    // Nobody but the old mirror still has the accepted head.
+    // Only the old mirror still has the accepted head.
     repo.git(&["checkout", "-q", "--orphan", "other"]);
     let second = repo.commit("a.yaml", "two");
     repo.git(&["branch", "-f", "main", "other"]);
@@ -279,7 +277,7 @@ async fn a_mirror_with_many_packs_is_made_anew_and_keeps_what_was_accepted() {
     repo.git(&["gc", "-q", "--prune=now"]);
     let fetched = fetch(&mirror.source).await.unwrap();
     assert_eq!((fetched.commit.as_str(), fetched.unchanged), (second.as_str(), false));
-    assert!(of("pack").len() <= 2, "{:?}", of("pack"));
+    assert!(with_extension("pack").len() <= 2, "{:?}", with_extension("pack"));
     still_reads(&mirror, &first).await;
     still_reads(&mirror, &second).await;
     assert_eq!(is_descendant(&mirror.source.dir, &first, &second).await, Ok(false));
@@ -287,7 +285,7 @@ async fn a_mirror_with_many_packs_is_made_anew_and_keeps_what_was_accepted() {
     assert_eq!(left(&mirror), ["mirror.git"]);
 }
 
-/// Repositories in a mirror's directory.
+/// Lists the repositories in a source's directory.
 fn left(mirror: &Mirror) -> Vec<String> {
     let entries = std::fs::read_dir(&mirror.source.dir).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
@@ -295,24 +293,24 @@ fn left(mirror: &Mirror) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_mirror_that_grew_is_made_anew_from_its_server() {
-    let mut turned = Turned::new().await;
-    let head = turned.repo.head();
-    fetch(&turned.mirror.source).await.unwrap();
-    assert!(git(&turned.mirror.git_dir(), &["rev-list", "--count", "refs/drover/head"]) != "0");
+async fn an_oversized_mirror_is_rebuilt() {
+    let mut fixture = Turned::new().await;
+    let head = fixture.repo.head();
+    fetch(&fixture.mirror.source).await.unwrap();
+    assert!(git(&fixture.mirror.git_dir(), &["rev-list", "--count", "refs/drover/head"]) != "0");
     let small = fetcher().mirror_bytes_max(1);
-    let fetched = small.fetch(&turned.mirror.source).await.unwrap();
+    let fetched = small.fetch(&fixture.mirror.source).await.unwrap();
     assert_eq!((fetched.commit.as_str(), fetched.unchanged), (head.as_str(), true));
-    still_reads(&turned.mirror, &turned.good).await;
-    still_reads(&turned.mirror, &head).await;
-    assert_eq!(is_descendant(&turned.mirror.source.dir, &turned.good, &head).await, Ok(true));
+    still_reads(&fixture.mirror, &fixture.good).await;
+    still_reads(&fixture.mirror, &head).await;
+    assert_eq!(is_descendant(&fixture.mirror.source.dir, &fixture.good, &head).await, Ok(true));
 
-    // Where it cannot be made anew, the old one goes on.
-    turned.fails(Fault::Status500);
-    assert!(small.fetch(&turned.mirror.source).await.unwrap().unchanged);
-    still_reads(&turned.mirror, &head).await;
-    // One that was cut off between the two renames comes back.
-    std::fs::rename(turned.mirror.git_dir(), turned.mirror.source.dir.join("old.git")).unwrap();
-    assert!(fetch(&turned.mirror.source).await.unwrap().unchanged);
-    assert_eq!(left(&turned.mirror), ["mirror.git"]);
+    // If the rebuild fails, the old mirror stays in use.
+    fixture.fails(Fault::Status500);
+    assert!(small.fetch(&fixture.mirror.source).await.unwrap().unchanged);
+    still_reads(&fixture.mirror, &head).await;
+    // A rebuild that was interrupted between its two renames is undone.
+    std::fs::rename(fixture.mirror.git_dir(), fixture.mirror.source.dir.join("old.git")).unwrap();
+    assert!(fetch(&fixture.mirror.source).await.unwrap().unchanged);
+    assert_eq!(left(&fixture.mirror), ["mirror.git"]);
 }

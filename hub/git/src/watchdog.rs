@@ -1,11 +1,12 @@
-//! Looks from beside at what a fetch costs, and ends it where that is too much: how much comes, and
-//! what it unpacks to, is the server's to say.
+//! A watchdog thread that aborts a fetch at its size or memory limit. The server controls how much data arrives and how
+//! far it decompresses.
 
 use std::fs;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::process::getpid;
 
 use crate::child;
@@ -13,35 +14,33 @@ use crate::error::FetchError;
 use crate::mirror;
 use crate::source::{Fetched, Request};
 
-/// Time between looks.
 const LOOK: Duration = Duration::from_millis(50);
-/// What of the deadline is left to answer in, where there is something to answer: one in so many.
+/// If a partial result exists, it is sent when 1/N of the timeout remains.
 const DEADLINE_SHARE: u64 = 10;
 
-/// A head that lies whole in the mirror, while its history is looked through: what is answered
-/// where that costs too much.
+/// The head, once it is fully fetched. It is returned if the following history search exceeds a limit.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Standing(Arc<Mutex<Option<Fetched>>>);
 
 impl Standing {
     pub(crate) fn set(&self, fetched: &Fetched) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(fetched.clone());
+        *self.0.lock() = Some(fetched.clone());
     }
 
     fn get(&self) -> Option<Fetched> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 }
 
-/// Begins to watch this process; it ends with an answer once a limit is reached.
+/// Starts the watchdog. When a limit is reached it sends a response and exits the process.
 pub(crate) fn begin(request: &Request) -> Standing {
-    // Where memory is short, this process goes before any other, the hub first of all.
+    // Under memory pressure the kernel should kill this process, not the hub.
     let _ = fs::write("/proc/self/oom_score_adj", "1000");
-    let standing = Standing::default();
-    let (seen, source, limits) = (standing.clone(), request.source.clone(), request.limits);
+    let partial = Standing::default();
+    let (watched, source, limits) = (partial.clone(), request.source.clone(), request.limits);
     let url = source.url.clone();
     let start = Instant::now();
-    let last = Duration::from_millis(limits.deadline_millis - limits.deadline_millis / DEADLINE_SHARE);
+    let cutoff = Duration::from_millis(limits.deadline_millis - limits.deadline_millis / DEADLINE_SHARE);
     let before = mirror::bytes(&source.dir);
     thread::spawn(move || {
         let error = loop {
@@ -51,25 +50,24 @@ pub(crate) fn begin(request: &Request) -> Standing {
             if memory_bytes() > limits.memory_bytes_max {
                 break FetchError::TooMuchMemory { url, max: limits.memory_bytes_max };
             }
-            // Without an answer the deadline is its parent's to keep.
-            if start.elapsed() > last && seen.get().is_some() {
+            // Without a partial result, the parent enforces the timeout.
+            if start.elapsed() > cutoff && watched.get().is_some() {
                 break FetchError::Deadline { url, secs: limits.deadline_millis / 1000 };
             }
             thread::sleep(LOOK);
         };
-        let answer = seen.get().ok_or(error);
-        if let Ok(fetched) = &answer {
+        let response = watched.get().ok_or(error);
+        if let Ok(fetched) = &response {
             mirror::leave_unknown(&source, &fetched.commit);
         }
-        child::say(&answer);
+        child::say(&response);
         mirror::clear(&source.dir);
         std::process::exit(0);
     });
-    standing
+    partial
 }
 
-/// What this process holds in memory that no file is behind, in bytes: a mapped pack is the
-/// system's to drop.
+/// This process's anonymous memory. Mapped packs do not count, because the kernel can reclaim them.
 fn memory_bytes() -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", getpid().as_raw_nonzero())).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap_or_default();
@@ -81,10 +79,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_process_holds_is_seen() {
+    fn measures_anonymous_memory() {
         let before = memory_bytes();
-        let held = vec![1_u8; 64 << 20];
+        let buffer = vec![1_u8; 64 << 20];
         let after = memory_bytes();
-        assert!(before > 0 && after > before + (48 << 20), "{before} {after} {}", held.len());
+        assert!(before > 0 && after > before + (48 << 20), "{before} {after} {}", buffer.len());
     }
 }

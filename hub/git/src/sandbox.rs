@@ -1,4 +1,4 @@
-//! What the fetching process may touch: it parses what strangers send.
+//! Sandboxes the fetch child with Landlock, because it parses untrusted data from Git servers.
 
 use std::env;
 use std::fs;
@@ -13,11 +13,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::source::Location;
 
-/// Where programs, libraries, certificates and the names of hosts and users are. Not `/run` and
-/// `/var` as a whole, where Secrets and the hub's own keys are.
+/// Locations of programs, libraries, certificates and host and user databases. `/run` and `/var` are excluded because
+/// they hold Secrets and the hub's keys.
 const SYSTEM: [&str; 11] =
     ["/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/opt", "/nix", "/etc", "/proc", "/dev"];
-/// What in `/etc` is often a link to elsewhere; where it leads may be read as well.
+/// Files in `/etc` that are often symlinks. Their targets are readable too.
 const LINKS: [&str; 6] = [
     "/etc/resolv.conf",
     "/etc/hosts",
@@ -28,10 +28,9 @@ const LINKS: [&str; 6] = [
 ];
 const ACCESS: ABI = ABI::V5;
 
-/// Lets this thread, and all that it starts, write nowhere but into `dir`, and, where the source
-/// is a server's, read nothing but `dir` and the system's programs; of `private` nothing but `dir` in
-/// any case. Limits the address space, too. A kernel that knows less restricts less: the hub runs there
-/// too.
+/// Limits the address space, and restricts this thread and its children to writing in `dir`. For a remote source, reads
+/// are limited to `dir` and system files. Inside `private`, only `dir` is ever readable. Older kernels enforce less,
+/// and the hub still runs on them.
 pub(crate) fn to(dir: &Path, location: &Location, private: Option<&Path>) {
     let max = limits::FETCH_ADDRESS_BYTES_MAX;
     let hard = getrlimit(Resource::As).maximum;
@@ -41,7 +40,7 @@ pub(crate) fn to(dir: &Path, location: &Location, private: Option<&Path>) {
 
 fn restrict(dir: &Path, location: &Location, private: Option<&Path>) -> Result<(), RulesetError> {
     let mut read: Vec<PathBuf> = match location {
-        // It may lead anywhere: worktrees and alternates name other directories.
+        // Worktrees and alternates can point to any directory.
         Location::Local(_) => vec!["/".into()],
         Location::Http { .. } | Location::Ssh { .. } => {
             let programs = env::var_os("PATH").unwrap_or_default();
@@ -51,7 +50,7 @@ fn restrict(dir: &Path, location: &Location, private: Option<&Path>) -> Result<(
     };
     if let Some(private) = private.and_then(|private| private.canonicalize().ok()) {
         read = beside(read, &private);
-        // The repository may lie in there itself.
+        // The repository itself may be inside the private directory.
         read.extend(match location {
             Location::Local(path) if path.canonicalize().is_ok_and(|path| path.starts_with(&private)) => {
                 Some(path.clone())
@@ -73,8 +72,8 @@ fn restrict(dir: &Path, location: &Location, private: Option<&Path>) -> Result<(
     rules.restrict_self().map(drop)
 }
 
-/// `paths` without `private` and what is below it. A rule is for all below a folder, so that in place
-/// of a folder around it stands what else is in there.
+/// Returns `paths` without `private` and its contents. A Landlock rule covers a whole tree, so each ancestor of
+/// `private` is replaced by its other entries.
 fn beside(paths: Vec<PathBuf>, private: &Path) -> Vec<PathBuf> {
     let (mut pending, mut found) = (paths, Vec::new());
     while let Some(path) = pending.pop() {
@@ -87,7 +86,7 @@ fn beside(paths: Vec<PathBuf>, private: &Path) -> Vec<PathBuf> {
             continue;
         }
         let entries = fs::read_dir(&real).into_iter().flatten().flatten();
-        // What a link leads to lies somewhere else, or is meant by itself.
+        // A symlink's target is either outside the allowed paths or listed on its own.
         let entries = entries.filter(|entry| entry.file_type().is_ok_and(|kind| !kind.is_symlink()));
         pending.extend(entries.map(|entry| entry.path()));
     }
@@ -100,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_that_lies_beside_a_private_directory() {
+    fn excludes_only_the_private_directory() {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().canonicalize().unwrap();
         for folder in ["a/b/hub/keys", "a/b/c", "a/d", "e", "ahub"] {
