@@ -1,4 +1,4 @@
-//! Which crate may use which: an edge runs only from a higher layer to a lower one, and hub and spoke share none.
+//! Checks crate layering: a crate may use only lower layers, and hub and spoke crates never use each other.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -8,20 +8,20 @@ use serde_json::Value as Json;
 
 use crate::tree;
 
-/// Words, thought, shells, binaries, proofs.
+/// From the bottom: shared types, I/O-free logic, I/O adapters, binaries.
 const LAYERS: &[&[&str]] = &[
     &["proto-model"],
     &["hub-core", "proto-wire", "spoke-core"],
     &["hub-git", "hub-render", "hub-store", "hub-raft", "spoke-kube", "spoke-memory"],
     &["hub-server", "hub-cli", "spoke-agent"],
 ];
-/// The prefix of the crates above all layers.
+/// Test crates may use every layer.
 const PROOFS: &str = "tests-";
 
-/// The crates that decide and never touch the world.
+/// The crates that perform no I/O.
 pub const PURE: &[&str] = &["proto-model", "hub-core", "spoke-core"];
 
-/// All that a pure crate may use: nothing here reads a clock, a file, a socket or a die.
+/// The dependencies allowed in a pure crate. None reads a clock, file, socket or random source.
 const PURE_USES: &[&str] = &[
     "proto-model",
     "base64",
@@ -33,7 +33,7 @@ const PURE_USES: &[&str] = &[
     "granit-parser",
     "hex",
     "imbl",
-    // With the tables of time zones built in.
+    // With its bundled time zone database.
     "jiff",
     "roaring",
     "schemars",
@@ -50,18 +50,14 @@ const PURE_USES: &[&str] = &[
 /// A crate of the workspace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Crate {
-    /// Its name.
     pub name: String,
-    /// Its folder, relative to the root.
+    /// Relative to the workspace root.
     pub folder: String,
-    /// What it uses: name, and whether only its tests do.
+    /// Dependency names, each with whether it is only a dev-dependency.
     pub uses: BTreeMap<String, bool>,
 }
 
 /// The crates of the workspace.
-///
-/// # Errors
-/// `cargo metadata` fails.
 pub fn crates() -> Result<Vec<Crate>> {
     let mut command = Command::new(env!("CARGO"));
     command.current_dir(tree::root()).args(["metadata", "--no-deps", "--format-version", "1"]);
@@ -91,36 +87,36 @@ fn parse(metadata: &Json) -> Result<Vec<Crate>> {
     Ok(crates)
 }
 
-/// Complaints about names and edges.
+/// Lists violations of the crate naming and layering rules.
 #[must_use]
 pub fn complaints(crates: &[Crate]) -> Vec<String> {
-    let mut complaints = Vec::new();
+    let mut violations = Vec::new();
     for one in crates {
         let name = &one.name;
         if one.folder.replace('/', "-") != *name {
-            complaints.push(format!("{}: the crate is called {name}, not as its path with dashes", one.folder));
+            violations.push(format!("{}: the crate is called {name}; name it after its path, with dashes", one.folder));
         }
         let Some(own) = layer(name) else {
-            complaints.push(format!("{name}: has no layer; tests/tidy/src/edges.rs lists them"));
+            violations.push(format!("{name}: has no layer; tests/tidy/src/edges.rs lists them"));
             continue;
         };
         for used in one.uses.keys().filter(|used| crates.iter().any(|one| one.name == **used)) {
             let Some(below) = layer(used) else { continue };
             let sides = [name, used].map(|name| name.split('-').next().unwrap_or_default());
             if own < LAYERS.len() && below >= own {
-                complaints.push(format!("{name} uses {used}, which is not in a lower layer"));
+                violations.push(format!("{name} uses {used}, which is not in a lower layer"));
             }
             if sides == ["hub", "spoke"] || sides == ["spoke", "hub"] {
-                complaints.push(format!("{name} uses {used}, and hub and spoke share no edge"));
+                violations.push(format!("{name} uses {used}, but hub and spoke crates must not use each other"));
             }
         }
         if PURE.contains(&name.as_str()) {
             let impure =
                 one.uses.iter().filter(|(used, only_tests)| !**only_tests && !PURE_USES.contains(&used.as_str()));
-            complaints.extend(impure.map(|(used, _)| format!("{name} is pure and uses {used}")));
+            violations.extend(impure.map(|(used, _)| format!("{name} is pure and uses {used}")));
         }
     }
-    complaints
+    violations
 }
 
 fn layer(name: &str) -> Option<usize> {

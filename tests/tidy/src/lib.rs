@@ -1,20 +1,17 @@
-//! Style as a test: what a reviewer should not have to say twice.
+//! Repository style rules, enforced as tests.
 //!
-//! Each rule is a function from a text to complaints, with a test that it complains; `tests/` holds the whole
-//! checkout against it, and lists everything that is wrong at once.
+//! Each rule is a function that returns violations, with its own unit test. `tests/` runs all rules on the checkout.
 
+pub mod cycles;
 pub mod edges;
 pub mod shape;
 pub mod tree;
 pub mod words;
 
-/// Fails with all complaints, a line each.
-///
-/// # Errors
-/// There is a complaint.
-pub fn expect_none(complaints: &[String]) -> anyhow::Result<()> {
-    if complaints.is_empty() {
+/// Fails with all violations, one per line.
+pub fn expect_none(violations: &[String]) -> anyhow::Result<()> {
+    if violations.is_empty() {
         return Ok(());
     }
-    anyhow::bail!("{} complaint(s):\n{}", complaints.len(), complaints.join("\n"))
+    anyhow::bail!("{} violation(s):\n{}", violations.len(), violations.join("\n"))
 }

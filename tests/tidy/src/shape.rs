@@ -1,4 +1,4 @@
-//! The shape of a file of Rust: it says what it is for, and no function in it is too long.
+//! Checks that each Rust file starts with a module comment and has no overlong function.
 
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
@@ -6,22 +6,22 @@ use syn::visit::{self, Visit};
 /// Longest function, in lines, its signature included.
 pub const FUNCTION_LINES_MAX: usize = 70;
 
-/// Complaints about one file.
+/// Lists the violations in one file.
 #[must_use]
 pub fn complaints(path: &str, text: &str) -> Vec<String> {
-    let mut complaints = Vec::new();
+    let mut found = Vec::new();
     if !text.starts_with("//!") {
-        complaints.push(format!("{path}: does not begin with `//!` and what it is for"));
+        found.push(format!("{path}: does not start with a `//!` module comment"));
     }
     match syn::parse_file(text) {
         Ok(file) => {
-            let mut functions = Functions { path, complaints };
+            let mut functions = Functions { path, complaints: found };
             functions.visit_file(&file);
             functions.complaints
         }
         Err(error) => {
-            complaints.push(format!("{path}:{}: {error}", error.span().start().line));
-            complaints
+            found.push(format!("{path}:{}: {error}", error.span().start().line));
+            found
         }
     }
 }
@@ -36,8 +36,8 @@ impl Functions<'_> {
         let (first, last) = (signature.span().start().line, block.brace_token.span.close().end().line);
         let lines = last + 1 - first;
         if lines > FUNCTION_LINES_MAX {
-            let Self { path, complaints } = self;
-            complaints
+            let Self { path, complaints: found } = self;
+            found
                 .push(format!("{path}:{first}: {} has {lines} lines, more than {FUNCTION_LINES_MAX}", signature.ident));
         }
     }

@@ -1,4 +1,4 @@
-//! The files of the checkout.
+//! Lists the files of the checkout.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,17 +6,14 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-/// The checkout.
 #[must_use]
 pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// A file of the checkout.
 pub struct File {
     /// Relative to the root.
     pub path: String,
-    /// Its bytes.
     pub bytes: Vec<u8>,
 }
 
@@ -27,17 +24,13 @@ impl File {
         std::str::from_utf8(&self.bytes).ok()
     }
 
-    /// Whether it is a file of Rust.
     #[must_use]
     pub fn is_rust(&self) -> bool {
         self.path.ends_with(".rs")
     }
 }
 
-/// Every file that is or would be committed.
-///
-/// # Errors
-/// `git` cannot be run, or a file not be read.
+/// Every tracked file, and every untracked file that is not ignored.
 pub fn files() -> Result<Vec<File>> {
     let root = root();
     let mut command = Command::new("git");
@@ -50,7 +43,7 @@ pub fn files() -> Result<Vec<File>> {
     let mut files = Vec::new();
     for name in names.split('\0').filter(|name| !name.is_empty()) {
         let path = root.join(name);
-        // One that was deleted and not yet committed is no longer there.
+        // A tracked file may have been deleted from the work tree.
         if path.is_file() {
             let bytes = fs::read(&path).with_context(|| format!("cannot read {name}"))?;
             files.push(File { path: name.to_owned(), bytes });

@@ -1,64 +1,79 @@
-//! The checkout, held against each rule.
+//! Runs every style rule on the checkout.
 
 use anyhow::Result;
-use tests_tidy::{edges, expect_none, shape, tree, words};
+use tests_tidy::{cycles, edges, expect_none, shape, tree, words};
 
 #[test]
-fn crates_use_only_what_lies_below_them() -> Result<()> {
+fn crates_use_only_lower_layers() -> Result<()> {
     expect_none(&edges::complaints(&edges::crates()?))
 }
 
 #[test]
-fn functions_are_short_and_files_say_what_they_are_for() -> Result<()> {
-    let complaints: Vec<String> = tree::files()?
+fn components_have_no_import_cycles() -> Result<()> {
+    let files = tree::files()?;
+    let cycle = |folder: &str| {
+        let mut imports = cycles::Imports::default();
+        for file in files.iter().filter(|file| file.is_rust() && !is_test_file(&file.path)) {
+            if let Some(path) = file.path.strip_prefix(&format!("{folder}/src/")) {
+                imports.add(path, file.text().unwrap_or_default());
+            }
+        }
+        Some(format!("{folder}: {}", imports.cycle()?))
+    };
+    let folders = ["hub/core", "hub/render", "hub/server", "spoke/core", "spoke/agent"];
+    expect_none(&folders.into_iter().filter_map(cycle).collect::<Vec<_>>())
+}
+
+#[test]
+fn functions_are_short_and_files_have_a_module_comment() -> Result<()> {
+    let violations: Vec<String> = tree::files()?
         .iter()
         .filter(|file| file.is_rust())
         .flat_map(|file| shape::complaints(&file.path, file.text().unwrap_or_default()))
         .collect();
-    expect_none(&complaints)
+    expect_none(&violations)
 }
 
 #[test]
-fn nothing_is_left_undone_and_no_machine_is_named() -> Result<()> {
-    let complaints: Vec<String> =
+fn no_unfinished_work_or_machine_paths() -> Result<()> {
+    let violations: Vec<String> =
         tree::files()?.iter().filter_map(|file| Some(words::complaints(&file.path, file.text()?))).flatten().collect();
-    expect_none(&complaints)
+    expect_none(&violations)
 }
 
 #[test]
-fn pure_crates_do_not_name_the_world() -> Result<()> {
+fn pure_crates_perform_no_io() -> Result<()> {
     let folders: Vec<String> = edges::PURE.iter().map(|name| format!("{}/src/", name.replacen('-', "/", 1))).collect();
-    let is_pure = |path: &str| {
-        // Files of tests alone are named so.
-        folders.iter().any(|folder| path.starts_with(folder))
-            && !path.ends_with("tests.rs")
-            && !path.contains("/tests/")
-    };
-    let complaints: Vec<String> = tree::files()?
+    let is_pure = |path: &str| folders.iter().any(|folder| path.starts_with(folder)) && !is_test_file(path);
+    let violations: Vec<String> = tree::files()?
         .iter()
         .filter(|file| file.is_rust() && is_pure(&file.path))
         .flat_map(|file| words::impurities(&file.path, file.text().unwrap_or_default()))
         .collect();
-    expect_none(&complaints)
+    expect_none(&violations)
 }
 
 #[test]
 fn no_file_is_large() -> Result<()> {
-    let complaints: Vec<String> = tree::files()?
+    let violations: Vec<String> = tree::files()?
         .iter()
         .filter(|file| file.bytes.len() > words::FILE_BYTES_MAX)
         .map(|file| format!("{}: {} bytes, more than {}", file.path, file.bytes.len(), words::FILE_BYTES_MAX))
         .collect();
-    expect_none(&complaints)
+    expect_none(&violations)
 }
 
 #[test]
 fn every_crate_takes_the_shared_lints() -> Result<()> {
-    let complaints: Vec<String> = tree::files()?
+    let violations: Vec<String> = tree::files()?
         .iter()
         .filter(|file| file.path.ends_with("/Cargo.toml"))
         .filter(|file| !file.text().is_some_and(|text| text.contains("[lints]\nworkspace = true")))
         .map(|file| format!("{}: lacks `[lints] workspace = true`", file.path))
         .collect();
-    expect_none(&complaints)
+    expect_none(&violations)
+}
+
+fn is_test_file(path: &str) -> bool {
+    path.ends_with("tests.rs") || path.contains("/tests/")
 }

@@ -1,4 +1,4 @@
-//! Reads the audit log of kube-apiserver: which requests were made, by whom, with what result.
+//! Reads kube-apiserver's audit log, so that tests can assert on the requests that were made.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -8,10 +8,10 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::Deserialize;
 
-/// One request. What a request does not have (the namespace of a node, the resource of `/readyz`) is empty.
+/// One request. Fields that do not apply, such as the namespace of a node, are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
-    /// When it arrived, RFC 3339 with microseconds.
+    /// Arrival time, RFC 3339 with microseconds.
     pub at: String,
     /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete`, …
     pub verb: String,
@@ -19,15 +19,13 @@ pub struct Entry {
     pub group: String,
     /// The plural name: `deployments`.
     pub resource: String,
-    /// As in `deployments/status`: `status`.
+    /// For example `status` in `deployments/status`.
     pub subresource: String,
-    /// The namespace.
     pub namespace: String,
-    /// The name; empty for lists, and for objects that are created.
+    /// Empty for list and create requests.
     pub name: String,
-    /// Who asked: `admin` through the kubeconfig of a test, or the name of a component.
+    /// `admin` for a test's kubeconfig, otherwise the name of a component.
     pub user: String,
-    /// Which program asked, as it says itself.
     pub user_agent: String,
     /// Path and query.
     pub uri: String,
@@ -92,19 +90,18 @@ impl From<Event> for Entry {
     }
 }
 
-/// The requests of an audit log, each once, in the order in which they were first logged. A long log is read once: each look
-/// goes on where the last one stopped.
+/// The requests in an audit log, each once and in log order. Reads incrementally.
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
     entries: Vec<Entry>,
-    /// Where a request is among them, by its ID: a watch is logged at its begin and at its end.
+    /// Index into `entries` by audit ID. A watch is logged twice, when it starts and when it ends.
     places: HashMap<String, usize>,
     bytes: u64,
     lines: usize,
 }
 
 impl Audit {
-    /// Reads what is new; nothing if there is no log yet.
+    /// Reads new entries and returns all of them. A missing log is empty.
     pub(crate) fn follow(&mut self, path: &Path) -> Result<&[Entry]> {
         if path.exists() {
             self.read(path).with_context(|| format!("in the audit log {}", path.display()))?;
@@ -122,17 +119,17 @@ impl Audit {
 
     fn take(&mut self, text: &str) -> Result<()> {
         for line in text.split_inclusive('\n') {
-            // The last line may be under way; a line without end in the middle cannot be.
+            // The last line may still be incomplete.
             let Some(event) = line.strip_suffix('\n') else { break };
             self.lines += 1;
             self.bytes += line.len() as u64;
-            // A killed apiserver may leave part of a line, and its successor appends to it. Inside of strings the quotes would
-            // be escaped, so the last of these is where the last event begins.
+            // A killed apiserver can leave a partial line that its successor appends to. Quotes inside strings are
+            // escaped, so the last match is the start of the last event.
             let event = &event[event.rfind(r#"{"kind":"Event""#).unwrap_or_default()..];
             let event: Event =
                 serde_json::from_str(event).with_context(|| format!("line {} is not an audit event", self.lines))?;
-            if let Some(place) = self.places.get(&event.audit_id) {
-                self.entries[*place] = event.into();
+            if let Some(index) = self.places.get(&event.audit_id) {
+                self.entries[*index] = event.into();
             } else {
                 self.places.insert(event.audit_id.clone(), self.entries.len());
                 self.entries.push(event.into());
@@ -154,12 +151,12 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_counts_once_and_torn_lines_cost_only_themselves() {
+    fn a_watch_counts_once_and_partial_lines_are_skipped() {
         let (watch, list) = (line("a", "watch", 200), line("b", "list", 200));
         let text = format!("{watch}\n{}{list}\n{watch}\n{}", &watch[..50], &list[..20]);
         let log = tempfile::NamedTempFile::new().unwrap();
         let mut audit = Audit::default();
-        // However much of it is there at a time.
+        // The result is the same wherever the reads split the log.
         for end in [0, 10, watch.len() + 1, watch.len() + 60, text.len(), text.len()] {
             std::fs::write(log.path(), &text[..end]).unwrap();
             audit.follow(log.path()).unwrap();

@@ -1,5 +1,4 @@
-//! A whole fleet of Drover's own programs for a test: a Git repository, a hub, and spokes, each a
-//! real process, over loopback with ports that the system chooses.
+//! A test fleet of real processes: a Git repository, a hub and spokes, connected over loopback on free ports.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -13,15 +12,13 @@ use serde_json::Value as Json;
 use crate::process::{self, Process};
 use crate::tools::{self, Program};
 
-/// How long a test waits for something that must happen.
+/// Timeout for anything that a test waits for.
 pub const WAIT: Duration = Duration::from_secs(240);
-/// Between the first questions, each of which is a run of a program.
+/// Bounds of the poll interval. Each poll starts a process.
 const POLL_MIN: Duration = Duration::from_millis(50);
-/// Between the last ones.
 const POLL_MAX: Duration = Duration::from_millis(500);
 
-/// Something that is asked for until it is so. The longer it takes, the rarer it is asked for: questions cost time that others
-/// need, the programs that are waited for among them.
+/// Paces a polling loop. The interval grows, because polls take CPU from the programs being waited for.
 #[derive(Debug)]
 struct Patience {
     begun: Instant,
@@ -32,7 +29,7 @@ impl Patience {
         Self { begun: Instant::now() }
     }
 
-    /// Sleeps until the next question; `false`: there is none.
+    /// Sleeps until the next poll. Returns false after the timeout.
     fn wait(&self) -> bool {
         let waited = self.begun.elapsed();
         std::thread::sleep((waited / 8).clamp(POLL_MIN, POLL_MAX));
@@ -40,42 +37,34 @@ impl Patience {
     }
 }
 
-/// Path of one of Drover's own programs, built beside the test.
-///
-/// # Errors
-/// It was not built.
+/// The path of one of Drover's binaries in the same target directory as the test.
 pub fn program(name: &str) -> Result<PathBuf> {
-    let test = std::env::current_exe().context("cannot tell where this test lies")?;
-    let own = test.parent().context("this test lies in no target folder")?;
-    // Tests lie in a folder of their own, programs that test do not.
-    let folder = if own.ends_with("deps") { own.parent().context("this test lies in no target folder")? } else { own };
+    let test = std::env::current_exe().context("cannot find the test binary's path")?;
+    let own = test.parent().context("the test binary is not in a target folder")?;
+    // Test binaries are in `deps`; benchmark binaries are next to the programs.
+    let folder =
+        if own.ends_with("deps") { own.parent().context("the test binary is not in a target folder")? } else { own };
     let program = folder.join(name);
     ensure!(program.is_file(), "{} is missing: run `make build` first", program.display());
     Ok(program)
 }
 
-/// The folder of the programs that were built beside the test.
-///
-/// # Errors
-/// They were not built.
+/// The folder that contains Drover's binaries.
 pub fn programs_dir() -> Result<PathBuf> {
     Ok(program("drover-hub")?.with_file_name(""))
 }
 
-/// Runs a program to its end; what it printed is the answer.
-///
-/// # Errors
-/// It failed; the error carries what it said.
+/// Runs a program and returns its stdout. A failure quotes its output.
 pub fn run(command: Command) -> Result<String> {
-    let words = format!("{command:?}");
+    let command_line = format!("{command:?}");
     let output = process::output(command)?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{words} ended with {}: {errors}{text}", output.status);
+    ensure!(output.status.success(), "{command_line} exited with {}: {errors}{text}", output.status);
     Ok(text)
 }
 
-/// Lets every change reach all clusters at once, so that a test shows what it is about.
+/// A rollout policy without waves, for tests that are not about rollouts.
 pub const AT_ONCE: &str =
     "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\nspec: {waves: [{}]}\n";
 
@@ -86,10 +75,7 @@ pub struct Repo {
 }
 
 impl Repo {
-    /// Makes an empty repository with the branch `main`.
-    ///
-    /// # Errors
-    /// The folder can't be made, or git fails.
+    /// Creates an empty repository with the branch `main`.
     pub fn new(dir: PathBuf) -> Result<Self> {
         std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
         let repo = Self { dir };
@@ -97,16 +83,12 @@ impl Repo {
         Ok(repo)
     }
 
-    /// Its folder.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Runs git in it, with a neutral author and no configuration of this machine.
-    ///
-    /// # Errors
-    /// Git fails.
+    /// Runs git with a fixed author and without this machine's Git configuration.
     pub fn git(&self, args: &[&str]) -> Result<String> {
         let mut command = Command::new("git");
         command.current_dir(&self.dir).args(args);
@@ -124,9 +106,6 @@ impl Repo {
     }
 
     /// Writes a file.
-    ///
-    /// # Errors
-    /// The disk.
     pub fn write(&self, path: &str, text: &str) -> Result<()> {
         let path = self.dir.join(path);
         if let Some(parent) = path.parent() {
@@ -136,19 +115,13 @@ impl Repo {
     }
 
     /// Copies a folder into it.
-    ///
-    /// # Errors
-    /// The disk.
     pub fn copy(&self, from: &Path) -> Result<()> {
         let mut command = Command::new("cp");
         command.arg("-r").arg(from.join(".")).arg(&self.dir);
         run(command).map(drop)
     }
 
-    /// Commits everything; the full id of the commit is the answer.
-    ///
-    /// # Errors
-    /// Git fails.
+    /// Commits everything and returns the full commit id.
     pub fn commit(&self, message: &str) -> Result<String> {
         self.git(&["add", "--all"])?;
         self.git(&["commit", "--quiet", "--allow-empty", "--message", message])?;
@@ -156,23 +129,21 @@ impl Repo {
     }
 }
 
-/// Where a spoke works.
+/// The kind of cluster that a spoke manages.
 #[derive(Clone, Debug)]
 pub enum Where {
-    /// In memory.
     Memory,
-    /// On the API server of a kubeconfig.
+    /// The API server in this kubeconfig.
     Kube(PathBuf),
 }
 
-/// A hub and its spokes; everything ends when it is dropped.
+/// A hub and its spokes. All processes are killed on drop.
 #[derive(Debug)]
 pub struct Fleet {
-    // Before the folder, so that processes end while their files are there.
+    // Declared before `dir`, so that processes stop before their files are removed.
     spokes: BTreeMap<String, Process>,
     hub: Option<Process>,
     places: BTreeMap<String, Where>,
-    /// The repository that the hub reads.
     pub repo: Repo,
     url: Option<String>,
     hub_args: Vec<String>,
@@ -185,26 +156,17 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Makes a hub that reads a fresh repository, and starts nothing yet.
-    ///
-    /// # Errors
-    /// A program is missing or fails.
+    /// Initializes a hub with a new repository, without starting it.
     pub fn new() -> Result<Self> {
         Self::found(|_| Ok("127.0.0.1:0".to_owned()))
     }
 
-    /// The same, where others find the hub at an address that is made for its folder.
-    ///
-    /// # Errors
-    /// As [`Fleet::new`], and those of `address`.
+    /// Like [`Fleet::new`]. `address` gets the hub's directory and returns the address to advertise.
     pub fn found(address: impl FnOnce(&Path) -> Result<String>) -> Result<Self> {
         Self::init(&programs_dir()?, address)
     }
 
     /// Like [`Fleet::new`], with the programs of another release.
-    ///
-    /// # Errors
-    /// A program is missing or fails.
     pub fn with_programs(programs: &Path) -> Result<Self> {
         Self::init(programs, |_| Ok("127.0.0.1:0".to_owned()))
     }
@@ -252,25 +214,22 @@ impl Fleet {
         command
     }
 
-    /// Has the hub read a repository on a server, from its next start on.
+    /// Makes the hub follow a remote repository from its next start.
     pub fn follow(&mut self, url: &str) {
         self.url = Some(url.to_owned());
     }
 
-    /// More arguments for `drover-hub run`.
+    /// Sets extra arguments for `drover-hub run`.
     pub fn hub_args(&mut self, args: &[&str]) {
         self.hub_args = args.iter().map(|arg| (*arg).to_owned()).collect();
     }
 
-    /// More environment for it.
+    /// Sets extra environment variables for `drover-hub run`.
     pub fn hub_env(&mut self, env: impl IntoIterator<Item = (String, String)>) {
         self.hub_env = env.into_iter().collect();
     }
 
-    /// Gives the hub the pinned Kustomize and Helm, from its next start on.
-    ///
-    /// # Errors
-    /// They can't be built.
+    /// Gives the hub the pinned Kustomize and Helm from its next start.
     pub fn use_renderers(&mut self) -> Result<()> {
         for (flag, program) in [("--kustomize", Program::Kustomize), ("--helm", Program::Helm)] {
             let path = tools::program(program)?.to_string_lossy().into_owned();
@@ -279,18 +238,16 @@ impl Fleet {
         Ok(())
     }
 
-    /// Has the hub render charts with a file that may come later.
+    /// Sets the hub's Helm binary. The file may be created later.
     pub fn use_helm(&mut self, file: &Path) {
         self.renderers.extend(["--helm".to_owned(), file.to_string_lossy().into_owned()]);
     }
 
-    /// The folder of everything.
     #[must_use]
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
 
-    /// The hub's folder.
     #[must_use]
     pub fn hub_dir(&self) -> PathBuf {
         self.dir.path().join("hub")
@@ -303,9 +260,6 @@ impl Fleet {
     }
 
     /// Starts the hub and waits until it is ready.
-    ///
-    /// # Errors
-    /// It ends or says nothing in time.
     pub fn start_hub(&mut self) -> Result<()> {
         self.starts += 1;
         let log = self.dir.path().join(format!("hub-{}.log", self.starts));
@@ -316,22 +270,22 @@ impl Fleet {
         command.arg(self.hub_dir()).arg("--source").arg(source).args(["--ref", "main"]);
         command.args(&self.renderers).args(&self.hub_args).envs(self.hub_env.iter().cloned());
         let mut hub = Process::start("drover-hub", command, &log)?;
-        let patience = Patience::new();
+        let poller = Patience::new();
         loop {
             let text = std::fs::read_to_string(&log).unwrap_or_default();
             if text.contains("\"ready\":true") {
                 break;
             }
             if let Some(status) = hub.ended()? {
-                bail!("drover-hub ended with {status}: {text}");
+                bail!("drover-hub exited with {status}: {text}");
             }
-            ensure!(patience.wait(), "drover-hub is not ready: {text}");
+            ensure!(poller.wait(), "drover-hub is not ready: {text}");
         }
         self.hub = Some(hub);
         Ok(())
     }
 
-    /// Ends the hub with SIGKILL.
+    /// Kills the hub with SIGKILL.
     pub fn kill_hub(&mut self) {
         self.hub = None;
     }
@@ -342,25 +296,19 @@ impl Fleet {
         self.hub.as_ref().map(Process::pid)
     }
 
-    /// Whether the hub runs, and has not ended by itself.
-    ///
-    /// # Errors
-    /// The system cannot tell.
+    /// Whether the hub was started and has not exited.
     pub fn hub_runs(&mut self) -> Result<bool> {
         let ended = self.hub.as_mut().map(Process::ended).transpose()?;
         Ok(ended.is_some_and(|ended| ended.is_none()))
     }
 
-    /// The hub's log so far, of its last start.
+    /// The hub's log since its last start.
     #[must_use]
     pub fn hub_log(&self) -> String {
         std::fs::read_to_string(self.dir.path().join(format!("hub-{}.log", self.starts))).unwrap_or_default()
     }
 
-    /// Where the hub takes webhooks, since `--hooks` was among its arguments: scheme, host and port.
-    ///
-    /// # Errors
-    /// It takes none.
+    /// The base URL of the webhook listener. Requires `--hooks` in the hub's arguments.
     pub fn hooks(&self) -> Result<String> {
         self.endpoint("hooks")
     }
@@ -376,48 +324,37 @@ impl Fleet {
         Ok(format!("http://{}", ready[name].as_str().with_context(|| format!("the hub was started without --{name}"))?))
     }
 
-    /// Makes a token for a cluster and starts its spoke.
-    ///
-    /// # Errors
-    /// The hub refuses, or a program fails.
-    pub fn join(&mut self, cluster: &str, place: Where) -> Result<()> {
+    /// Creates a join token for a cluster and starts its spoke.
+    pub fn join(&mut self, cluster: &str, backend: Where) -> Result<()> {
         let token = self.drover(&["cluster", "join-token", "--cluster", cluster])?;
-        self.places.insert(cluster.to_owned(), place);
+        self.places.insert(cluster.to_owned(), backend);
         self.start_spoke_with(cluster, Some(token.trim()))
     }
 
-    /// Has clusters in memory join, and waits until all are there: [`Fleet::wait_settled`] looks at those alone that are.
-    ///
-    /// # Errors
-    /// As [`Fleet::join`], or one does not come.
+    /// Joins in-memory clusters and waits until all are connected, because [`Fleet::wait_settled`] ignores disconnected
+    /// ones.
     pub fn join_all(&mut self, clusters: &[&str]) -> Result<()> {
         clusters.iter().try_for_each(|cluster| self.join(cluster, Where::Memory))?;
-        let is_there = |cluster: &&str| self.cluster(cluster).is_ok_and(|one| one["connected"] == true);
-        wait_for("all spokes to be there", || Ok(clusters.iter().all(is_there)))
+        let is_connected = |cluster: &&str| self.cluster(cluster).is_ok_and(|one| one["connected"] == true);
+        wait_for("all spokes to connect", || Ok(clusters.iter().all(is_connected)))
     }
 
-    /// Starts the spoke of a cluster that joined before.
-    ///
-    /// # Errors
-    /// A program fails.
+    /// Starts the spoke of a cluster that has already joined.
     pub fn start_spoke(&mut self, cluster: &str) -> Result<()> {
         self.start_spoke_with(cluster, None)
     }
 
     /// Starts a spoke whose directory was copied into [`Fleet::spoke_dir`].
-    ///
-    /// # Errors
-    /// A program fails.
-    pub fn adopt_spoke(&mut self, cluster: &str, place: Where) -> Result<()> {
-        self.places.insert(cluster.to_owned(), place);
+    pub fn adopt_spoke(&mut self, cluster: &str, backend: Where) -> Result<()> {
+        self.places.insert(cluster.to_owned(), backend);
         self.start_spoke(cluster)
     }
 
     fn start_spoke_with(&mut self, cluster: &str, token: Option<&str>) -> Result<()> {
-        let place = self.places.get(cluster).context("this cluster never joined")?;
+        let backend = self.places.get(cluster).context("this cluster never joined")?;
         let mut command = self.command("drover-spoke");
         command.args(["--cluster", cluster, "--dir"]).arg(self.spoke_dir(cluster));
-        match place {
+        match backend {
             Where::Memory => command.arg("--memory"),
             Where::Kube(kubeconfig) => command.arg("--kubeconfig").arg(kubeconfig),
         };
@@ -430,13 +367,11 @@ impl Fleet {
         Ok(())
     }
 
-    /// A spoke's folder.
     #[must_use]
     pub fn spoke_dir(&self, cluster: &str) -> PathBuf {
         self.dir.path().join("spokes").join(cluster)
     }
 
-    /// A spoke's log so far.
     #[must_use]
     pub fn spoke_log(&self, cluster: &str) -> String {
         let log = self.dir.path().join(format!("spoke-{cluster}.log"));
@@ -449,15 +384,12 @@ impl Fleet {
         self.spokes.get(cluster).map(Process::pid)
     }
 
-    /// Ends a spoke with SIGKILL.
+    /// Kills a spoke with SIGKILL.
     pub fn kill_spoke(&mut self, cluster: &str) {
         self.spokes.remove(cluster);
     }
 
     /// Runs `drover` as the first administrator.
-    ///
-    /// # Errors
-    /// It ends with another code than 0; the error carries what it said.
     pub fn drover(&self, args: &[&str]) -> Result<String> {
         let mut command = self.command("drover");
         command.args(args).env("DROVER_CONTEXT", self.context());
@@ -465,53 +397,41 @@ impl Fleet {
     }
 
     /// `drover status -o json`.
-    ///
-    /// # Errors
-    /// The hub does not answer.
     pub fn status(&self) -> Result<Json> {
-        serde_json::from_str(&self.drover(&["status", "-o", "json"])?).context("status is no JSON")
+        serde_json::from_str(&self.drover(&["status", "-o", "json"])?).context("status is not JSON")
     }
 
     /// `drover get clusters -o json`, the entry of one cluster.
-    ///
-    /// # Errors
-    /// The hub does not answer, or does not know the cluster.
     pub fn cluster(&self, cluster: &str) -> Result<Json> {
         let all: Json = serde_json::from_str(&self.drover(&["get", "clusters", "-o", "json"])?)?;
         let list = all.get("clusters").and_then(Json::as_array).cloned().unwrap_or_default();
         list.into_iter().find(|one| one["cluster"] == cluster).with_context(|| format!("no cluster {cluster} in {all}"))
     }
 
-    /// Waits until the status is as `is_so` says.
-    ///
-    /// # Errors
-    /// It is not in time; the error carries the last status.
-    pub fn wait(&self, what: &str, mut is_so: impl FnMut(&Json) -> bool) -> Result<Json> {
-        let patience = Patience::new();
+    /// Polls the status until `condition` holds. A timeout quotes the last status.
+    pub fn wait(&self, what: &str, mut condition: impl FnMut(&Json) -> bool) -> Result<Json> {
+        let poller = Patience::new();
         loop {
             let status = self.status();
             if let Ok(status) = &status
-                && is_so(status)
+                && condition(status)
             {
                 return Ok(status.clone());
             }
-            if !patience.wait() {
+            if !poller.wait() {
                 let status = status.map_or_else(|error| error.to_string(), |one| format!("{one:#}"));
-                bail!("waited in vain for: {what}\n{status}");
+                bail!("timed out waiting for {what}\n{status}");
             }
         }
     }
 
-    /// Waits until every cluster runs the commit, Applied and Healthy.
-    ///
-    /// # Errors
-    /// They do not in time.
+    /// Waits until every connected cluster runs the commit and is Applied and Healthy.
     pub fn wait_settled(&self, commit: &str) -> Result<Json> {
         self.wait(&format!("everything settled at {commit}"), |status| is_settled(status, commit))
     }
 }
 
-/// Whether a status says that every connected cluster runs the commit, Applied and Healthy.
+/// Whether every connected cluster in `status` runs the commit and is Applied and Healthy.
 #[must_use]
 pub fn is_settled(status: &Json, commit: &str) -> bool {
     let clusters = status["clusters"].as_array().map(Vec::as_slice).unwrap_or_default();
@@ -530,7 +450,7 @@ pub fn is_settled(status: &Json, commit: &str) -> bool {
         })
 }
 
-/// The state of one bundle in one cluster, out of a status.
+/// Finds one bundle of one cluster in `status`.
 #[must_use]
 pub fn bundle<'a>(status: &'a Json, cluster: &str, bundle: &str) -> Option<&'a Json> {
     let clusters = status["clusters"].as_array()?;
@@ -538,14 +458,11 @@ pub fn bundle<'a>(status: &'a Json, cluster: &str, bundle: &str) -> Option<&'a J
     cluster["bundles"].as_array()?.iter().find(|one| one["bundle"] == bundle)
 }
 
-/// Polls until `is_so`, for what no status shows.
-///
-/// # Errors
-/// It is not so in time.
-pub fn wait_for(what: &str, mut is_so: impl FnMut() -> Result<bool>) -> Result<()> {
-    let patience = Patience::new();
-    while !is_so()? {
-        ensure!(patience.wait(), "waited in vain for: {what}");
+/// Polls until `condition` holds, for anything that the status does not show.
+pub fn wait_for(what: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
+    let poller = Patience::new();
+    while !condition()? {
+        ensure!(poller.wait(), "timed out waiting for {what}");
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! A real Git server: Gitea with HTTPS under a CA of its own, ssh, and one administrator with a token.
+//! Runs a real Gitea with HTTPS under a private CA, SSH, and one administrator with a token.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -19,10 +19,10 @@ use crate::tools::{self, Program};
 pub const USER: &str = "drover";
 const PASSWORD: &str = "of-no-importance-1";
 const START_MAX: Duration = Duration::from_secs(60);
-/// Ports are taken by others between being found and being used.
+/// Another process can take a free port before Gitea binds it.
 const TRIES: usize = 5;
 
-/// A running Gitea; it ends when dropped.
+/// A running Gitea, killed on drop.
 #[derive(Debug)]
 pub struct Gitea {
     process: Process,
@@ -34,10 +34,7 @@ pub struct Gitea {
 }
 
 impl Gitea {
-    /// Starts one on free ports of 127.0.0.1, with an empty database.
-    ///
-    /// # Errors
-    /// Those of [`tools::program`], and if it does not start, with the end of its log.
+    /// Starts Gitea on free loopback ports with an empty database.
     pub fn start() -> Result<Self> {
         let program = tools::program(Program::Gitea)?;
         let dir = tempfile::tempdir().context("cannot make a directory for Gitea")?;
@@ -63,28 +60,28 @@ impl Gitea {
             let token = printed.lines().last().context("Gitea printed no token")?.trim().to_owned();
             return Ok(Self { process, dir, https_port, ssh_port, ca, token });
         }
-        bail!("other programs took each port that was found free, {TRIES} times")
+        bail!("the chosen port was taken by another process {TRIES} times")
     }
 
-    /// The URL of a repository of the user, over HTTPS.
+    /// The HTTPS URL of one of the user's repositories.
     #[must_use]
     pub fn https(&self, repository: &str) -> String {
         format!("https://localhost:{}/{USER}/{repository}.git", self.https_port)
     }
 
-    /// Where its HTTPS is, as `HOST:PORT`.
+    /// The HTTPS address, as `HOST:PORT`.
     #[must_use]
     pub fn host(&self) -> String {
         format!("localhost:{}", self.https_port)
     }
 
-    /// The URL of a repository of the user, over ssh.
+    /// The SSH URL of one of the user's repositories.
     #[must_use]
     pub fn ssh(&self, repository: &str) -> String {
         format!("ssh://git@127.0.0.1:{}/{USER}/{repository}.git", self.ssh_port)
     }
 
-    /// A token that may do everything.
+    /// A token with all scopes.
     #[must_use]
     pub fn token(&self) -> &str {
         &self.token
@@ -96,34 +93,25 @@ impl Gitea {
         &self.ca
     }
 
-    /// Its host key as a line of `known_hosts`.
-    ///
-    /// # Errors
-    /// If the key is gone.
+    /// The host key as a `known_hosts` line.
     pub fn known_hosts(&self) -> Result<String> {
         let key = fs::read_to_string(self.dir.path().join("host-key.pub")).context("cannot read the host key")?;
         Ok(format!("[127.0.0.1]:{} {key}", self.ssh_port))
     }
 
-    /// Everything it printed.
+    /// The path of its log file.
     #[must_use]
     pub fn log(&self) -> &Path {
         self.process.log()
     }
 
-    /// Calls its API with a JSON body; gives the answer.
-    ///
-    /// # Errors
-    /// If it cannot be reached, or answers with an error, which is quoted.
+    /// Calls the API with a JSON body and returns the response.
     pub fn api(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
         let text = self.send(method, &format!("api/v1/{path}"), "application/json", body.to_string().into_bytes())?;
         Ok(serde_json::from_str(&text).unwrap_or(Value::Null))
     }
 
-    /// Posts bytes to a path below its root.
-    ///
-    /// # Errors
-    /// Those of [`Self::api`].
+    /// Posts bytes to a path.
     pub fn upload(&self, path: &str, body: Vec<u8>) -> Result<()> {
         self.send("POST", path, "application/octet-stream", body).map(drop)
     }
@@ -137,46 +125,34 @@ impl Gitea {
             .header("authorization", format!("token {}", self.token))
             .header("content-type", kind)
             .body(body);
-        let answer = request.send().with_context(|| format!("cannot reach {url}"))?;
-        let (status, text) = (answer.status(), answer.text()?);
+        let response = request.send().with_context(|| format!("cannot reach {url}"))?;
+        let (status, text) = (response.status(), response.text()?);
         if !status.is_success() {
             bail!("{method} {url}: {status}: {text}");
         }
         Ok(text)
     }
 
-    /// Makes an empty repository of the user.
-    ///
-    /// # Errors
-    /// Those of [`Self::api`].
+    /// Creates an empty private repository.
     pub fn create(&self, repository: &str) -> Result<()> {
         let body = serde_json::json!({"name": repository, "default_branch": "main", "private": true});
         self.api("POST", "user/repos", &body).map(drop)
     }
 
-    /// Has it post every push to a repository of the user somewhere.
-    ///
-    /// # Errors
-    /// Those of [`Self::api`].
+    /// Adds a push webhook to a repository.
     pub fn hook(&self, repository: &str, url: &str, secret: &str) -> Result<()> {
         let config = serde_json::json!({"url": url, "content_type": "json", "secret": secret});
         let body = serde_json::json!({"type": "gitea", "active": true, "events": ["push"], "config": config});
         self.api("POST", &format!("repos/{USER}/{repository}/hooks"), &body).map(drop)
     }
 
-    /// Lets an SSH public key read and write what the user may.
-    ///
-    /// # Errors
-    /// Those of [`Self::api`].
+    /// Adds an SSH public key to the user.
     pub fn admit(&self, public_key: &str) -> Result<()> {
         let body = serde_json::json!({"title": "a key", "key": public_key.trim()});
         self.api("POST", "user/keys", &body).map(drop)
     }
 
-    /// Runs `git` in a work tree, in a way that it may push to [`Self::https`].
-    ///
-    /// # Errors
-    /// If git fails, with what it printed.
+    /// Runs `git` in a work tree, with the token and CA needed to push to [`Self::https`].
     pub fn git(&self, tree: &Path, args: &[&str]) -> Result<String> {
         let mut git = Command::new("git");
         git.current_dir(tree).args(["-c", &format!("http.extraHeader=Authorization: token {}", self.token)]).args(args);
@@ -189,17 +165,14 @@ impl Gitea {
     }
 }
 
-/// Makes an Ed25519 key pair for ssh at `path` and `path.pub`.
-///
-/// # Errors
-/// If ssh-keygen cannot be run or fails.
+/// Generates an Ed25519 SSH key pair at `path` and `path.pub`.
 pub fn ssh_key(path: &Path) -> Result<()> {
     let mut keygen = Command::new(tools::program(Program::Ssh)?.with_file_name("ssh-keygen"));
     keygen.args(["-q", "-t", "ed25519", "-N", "", "-C", "test", "-f"]).arg(path);
     printed("ssh-keygen", &process::output(keygen)?).map(drop)
 }
 
-/// A CA, and a certificate for localhost; the CA is the answer.
+/// Writes a CA and a certificate for localhost, and returns the CA.
 fn certificates(dir: &Path) -> Result<String> {
     let mut params = CertificateParams::new(Vec::new())?;
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -270,11 +243,11 @@ fn run(program: &Path, dir: &Path, args: &[&str]) -> Result<String> {
 
 fn printed(what: &str, output: &Output) -> Result<String> {
     if !output.status.success() {
-        let said = [&output.stdout[..], &output.stderr[..]].concat();
+        let combined = [&output.stdout[..], &output.stderr[..]].concat();
         return Err(anyhow!(
             "{what} failed ({}): {}",
             output.status,
-            process::last_lines(&String::from_utf8_lossy(&said))
+            process::last_lines(&String::from_utf8_lossy(&combined))
         ));
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())

@@ -83,7 +83,7 @@ fn build_go(program: Program, module: &Module, package: &str, work: &Path, bin: 
     }
 }
 
-/// Copies files and folders; folders become writable, unlike those of Go's cache, so that they can be removed.
+/// Copies a tree. Folders become writable, unlike those in Go's cache, so that they can be removed.
 fn copy_folder(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
@@ -106,17 +106,17 @@ fn module_source(work: &Path, name: &str) -> Result<PathBuf> {
     Ok(source.trim().into())
 }
 
-/// A `go` command that takes exactly what is pinned, whatever the user's own settings are.
+/// A `go` command that uses exactly the pinned modules, whatever the user's settings.
 fn go(dir: &Path) -> Command {
     let mut command = Command::new("go");
     command.current_dir(dir).env("GOTOOLCHAIN", "local").env("GOWORK", "off").env("GOFLAGS", "-mod=readonly");
     command
 }
 
-/// Runs to success and gives what was printed.
+/// Runs a command and returns its stdout. Fails on a non-zero exit status.
 pub(crate) fn run(mut command: Command) -> Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
-    // A build of minutes ends with whoever wanted it.
+    // Use `spawn`, so that a long build dies with this process.
     let child = process::spawn({
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         command

@@ -1,11 +1,11 @@
-//! The real programs that tests run against, pinned, installed once and started in a second or two.
+//! Installs and starts the real, pinned programs that tests run against.
 //!
 //! - [`tools`] installs etcd, kube-apiserver, Helm, Gitea and the rest on first use, into a cache outside the checkout.
 //! - [`cluster`] starts a Kubernetes cluster from them: etcd and kube-apiserver, and on request the controllers, the
 //!   scheduler and a fake node, so that workloads become Available.
 //! - [`gitea`] starts a Git server with HTTPS and ssh.
 //! - [`process`] starts any program so that it never outlives the test, however the test ends.
-//! - [`preflight`] names everything that is missing on a machine, all at once.
+//! - [`preflight`] lists every prerequisite that a machine lacks.
 //!
 //! Everything here blocks: call it from `tokio::task::spawn_blocking` in an async test. It needs Linux, for `/proc` and
 //! for children that die with their parent.

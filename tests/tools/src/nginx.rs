@@ -1,4 +1,4 @@
-//! nginx before another server: it lets in who has a client certificate of its CA, and nobody else.
+//! Runs nginx as a reverse proxy that requires a client certificate.
 
 use std::fs;
 use std::path::Path;
@@ -14,13 +14,13 @@ use crate::process::{Listening, Process};
 use crate::tools::{self, Program};
 
 const START_MAX: Duration = Duration::from_secs(20);
-/// Ports are taken by others between being found and being used.
+/// Another process can take a free port before nginx binds it.
 const TRIES: usize = 5;
 
-/// A running nginx; it ends when dropped.
+/// A running nginx, killed on drop.
 #[derive(Debug)]
 pub struct Nginx {
-    // Ends before its folder does.
+    // Dropped before its folder.
     _process: Process,
     _dir: TempDir,
     port: u16,
@@ -29,10 +29,7 @@ pub struct Nginx {
 }
 
 impl Nginx {
-    /// Starts one before the server at `origin`, `https://HOST:PORT`, whose certificate it does not check.
-    ///
-    /// # Errors
-    /// nginx is missing or does not start.
+    /// Starts a proxy for `origin` (`https://HOST:PORT`), without verifying the origin's certificate.
     pub fn before(origin: &str) -> Result<Self> {
         let dir = tempfile::tempdir().context("cannot make a directory for nginx")?;
         let mut params = CertificateParams::new(Vec::new())?;
@@ -54,10 +51,10 @@ impl Nginx {
             }
             return Ok(Self { _process: process, _dir: dir, port, ca: issuer.pem(), client });
         }
-        bail!("other programs took each port that was found free, {TRIES} times")
+        bail!("the chosen port was taken by another process {TRIES} times")
     }
 
-    /// Where it listens, as `https://HOST:PORT`.
+    /// The proxy's address, as `https://HOST:PORT`.
     #[must_use]
     pub fn origin(&self) -> String {
         format!("https://localhost:{}", self.port)
@@ -69,7 +66,7 @@ impl Nginx {
         &self.ca
     }
 
-    /// A certificate that it lets in, and its key, in PEM.
+    /// An accepted client certificate and its key, in PEM.
     #[must_use]
     pub fn client(&self) -> (&str, &str) {
         (&self.client.0, &self.client.1)
@@ -90,7 +87,8 @@ fn command(dir: &Path) -> Result<Command> {
     Ok(command)
 }
 
-/// One process without a master, so that ending it ends all of it. `user` then has no effect, but its default may not exist.
+/// No master process, so that killing one process stops nginx. `user` then has no effect, but its default may not
+/// exist.
 fn config(port: u16, origin: &str) -> String {
     format!(
         "user root root;\ndaemon off;\nmaster_process off;\npid nginx.pid;\nerror_log stderr info;\nevents {{}}\n\

@@ -4,7 +4,6 @@ use sha2::{Digest, Sha256};
 
 /// An external program that tests use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-#[allow(missing_docs, reason = "each is the program of that name")]
 pub enum Program {
     Etcd,
     KubeApiserver,
@@ -39,7 +38,7 @@ pub(crate) enum Source {
 }
 
 impl Program {
-    /// The name of its file.
+    /// The name of its executable.
     #[must_use]
     pub fn file_name(self) -> &'static str {
         match self {
@@ -110,7 +109,8 @@ impl Source {
     }
 }
 
-/// A Go module whose `tool` directives name the programs to build. What cannot share its dependencies has its own.
+/// A Go module whose `tool` directives name the programs to build. Programs with conflicting dependencies get separate
+/// modules.
 pub(crate) struct Module {
     pub(crate) go_mod: &'static str,
     pub(crate) go_sum: &'static str,
@@ -138,14 +138,14 @@ const GITEA: Module = Module {
 
 const MODULES: [&Module; 4] = [&KUBERNETES, &KWOK, &HELM, &GITEA];
 
-/// Where kwok's stages lie in its source.
+/// The module and folder that contain kwok's stages.
 pub(crate) const STAGES: (&str, &str) = ("sigs.k8s.io/kwok", "kustomize/stage/fast");
 
-/// What Gitea reads of its own source while it runs.
+/// The folders of Gitea's source that it reads at run time.
 pub(crate) const GITEA_FILES: (&str, [&str; 3]) = ("code.gitea.io/gitea", ["options", "public", "templates"]);
 
 impl Module {
-    /// The linker flags: no symbols, and the version that a program reports, which its own build sets this way.
+    /// Linker flags that strip symbols and set the reported version, as the upstream builds do.
     pub(crate) fn ldflags(&self) -> String {
         if let Some(version) = self.required("helm.sh/helm/v4") {
             return format!("-s -w -X helm.sh/helm/v4/internal/version.version={version}");

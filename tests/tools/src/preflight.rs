@@ -1,4 +1,4 @@
-//! What a machine must have before tests can run against real servers, found out all at once.
+//! Checks every prerequisite for tests with real servers, and reports all missing ones together.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -15,7 +15,7 @@ use crate::{Program, pins, process, sys, tools};
 
 /// kube-apiserver alone keeps some hundred connections to etcd and its watchers.
 const DESCRIPTORS_MIN: u64 = 4096;
-/// What a Rust program gets that does not raise its own limit; Go programs raise theirs.
+/// Rust programs keep the soft limit. Go programs raise their own.
 const DESCRIPTORS_SOFT_MIN: u64 = 1024;
 
 const GIB: u64 = 1 << 30;
@@ -31,13 +31,11 @@ const COMPILED_DISK_BYTES: u64 = 5 * GIB;
 /// One prerequisite.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
-    /// What is needed.
     pub name: &'static str,
-    /// What was found, or what is wrong and what to do about it.
+    /// The version or amount found, or the problem and its remedy.
     pub found: Result<String, String>,
 }
 
-/// Looks at every prerequisite.
 #[must_use]
 pub fn check() -> Vec<Check> {
     vec![
@@ -51,20 +49,17 @@ pub fn check() -> Vec<Check> {
     ]
 }
 
-/// Fails unless every prerequisite is there.
-///
-/// # Errors
-/// One error that names everything that is missing.
+/// Fails with one error that lists every missing prerequisite.
 pub fn require() -> Result<()> {
     let missing: Vec<String> =
         check().into_iter().filter_map(|check| Some(format!("  {}: {}", check.name, check.found.err()?))).collect();
     if missing.is_empty() {
         return Ok(());
     }
-    bail!("this machine lacks what tests with real servers need:\n{}", missing.join("\n"))
+    bail!("this machine lacks prerequisites for tests with real servers:\n{}", missing.join("\n"))
 }
 
-/// The first line that a program prints.
+/// Runs a program and returns its first line of output.
 fn runs(program: &str, args: &[&str], remedy: &str) -> Result<String, String> {
     let mut command = Command::new(program);
     command.args(args).env("GOTOOLCHAIN", "local");
@@ -110,12 +105,12 @@ fn descriptors() -> Result<String, String> {
     Ok(format!("{soft} (soft), {hard} (hard)"))
 }
 
-/// Adds up what is needed on each file system, since the caches often share one.
+/// Adds up the space needed on each file system, because the caches often share one.
 fn disk() -> Result<String, String> {
     let mut needs = vec![(env::temp_dir(), WORK_DISK_BYTES)];
     if !missing_tools().is_empty() {
         needs.push((tools::cache_dir().map_err(|error| format!("{error:#}"))?, TOOLS_DISK_BYTES));
-        // Where Go is missing, its own check says so.
+        // A missing Go is reported by its own check.
         for (name, bytes) in [("GOMODCACHE", MODULES_DISK_BYTES), ("GOCACHE", COMPILED_DISK_BYTES)] {
             needs.extend(runs("go", &["env", name], "").ok().map(|path| (PathBuf::from(path), bytes)));
         }
@@ -135,12 +130,12 @@ fn disk() -> Result<String, String> {
         return Ok(fine.join(", "));
     }
     Err(format!(
-        "{}; make room, or point TMPDIR, DROVER_TEST_CACHE, GOCACHE and GOMODCACHE elsewhere",
+        "{}; free some space, or point TMPDIR, DROVER_TEST_CACHE, GOCACHE and GOMODCACHE elsewhere",
         short.join(", ")
     ))
 }
 
-/// The nearest folder that exists, since caches are made when they are first used; and its file system.
+/// Returns the nearest existing ancestor and its device id. Caches do not exist before their first use.
 fn existing(path: &Path) -> io::Result<(PathBuf, u64)> {
     for folder in path.ancestors() {
         match fs::metadata(folder) {

@@ -1,7 +1,7 @@
-//! Programs that never outlive the one that started them, however it ends.
+//! Starts child processes that never outlive the test process.
 //!
-//! The kernel kills a child (`PR_SET_PDEATHSIG`) when the *thread* that started it ends, and a test's thread ends long
-//! before the test program. So one thread, which lives as long as the process, starts them all.
+//! `PR_SET_PDEATHSIG` kills a child when the *thread* that started it exits, and a test's thread exits long before the
+//! test binary. One long-lived thread therefore starts all children.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -17,50 +17,42 @@ use anyhow::{Context, Result, anyhow, bail};
 
 use crate::sys;
 
-/// How much of the end of a log an error quotes.
+/// Limits on the end of a log that an error quotes.
 const LOG_TAIL_BYTES: u64 = 4096;
-/// How many lines of that at most.
 const LOG_TAIL_LINES: usize = 15;
-/// Between two looks at a process that is expected to change.
 const POLL: Duration = Duration::from_millis(20);
 
 type Request = (Command, Sender<io::Result<Child>>);
 
-/// Starts a command that the kernel kills when this process ends, for whatever reason.
-///
-/// # Errors
-/// If the program cannot be started.
+/// Starts a command that the kernel kills when this process exits for any reason.
 pub fn spawn(mut command: Command) -> Result<Child> {
     static SPAWNER: OnceLock<Sender<Request>> = OnceLock::new();
     let spawner = SPAWNER.get_or_init(|| {
         let (sender, requests) = channel::<Request>();
         let serve = move || {
-            // Signals to the process belong to the threads that its program has for them, never to this one.
+            // Leave signals to the threads that the program has set up for them.
             let _ = sys::block_signals(&[libc::SIGHUP, libc::SIGINT, libc::SIGTERM]);
             for (mut command, reply) in requests {
-                // Whoever asked may be gone; then the child handle is dropped here.
+                // If the caller is gone, the child handle is dropped here.
                 let _ = reply.send(command.spawn());
             }
         };
-        // Where no thread can be made, the receiver is dropped with the closure and each request below fails.
+        // If the thread cannot start, the receiver is dropped with the closure and every request fails.
         let _ = thread::Builder::new().name("spawner".into()).spawn(serve);
         sender
     });
     sys::die_with_parent(&mut command);
     let program = command.get_program().to_string_lossy().into_owned();
-    let (reply, answer) = channel();
+    let (reply, response) = channel();
     let lost = || anyhow!("cannot start {program}: the thread that starts programs is gone");
     spawner.send((command, reply)).map_err(|_| lost())?;
-    answer.recv().map_err(|_| lost())?.with_context(|| format!("cannot start {program}"))
+    response.recv().map_err(|_| lost())?.with_context(|| format!("cannot start {program}"))
 }
 
-/// Runs a command that soon ends by itself, and collects what it prints.
+/// Runs a short command and collects its output. A non-zero exit status is not an error.
 ///
-/// Nothing is asked of the kernel for it, as for those of [`spawn`]: that takes a copy of this process, which costs a large one
-/// more than most commands do.
-///
-/// # Errors
-/// If the program cannot be started or its output not be read. An exit status other than 0 is no error here.
+/// It skips the parent-death signal of [`spawn`], which needs a full fork. In a large process that costs more than most
+/// commands.
 pub fn output(mut command: Command) -> Result<Output> {
     command.output().with_context(|| format!("cannot run {}", command.get_program().to_string_lossy()))
 }
@@ -74,11 +66,8 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts a command with its output appended to the file `log`, its input empty, in a process group of its own (so
-    /// that Ctrl-C on a terminal does not reach it).
-    ///
-    /// # Errors
-    /// If the log cannot be opened or the program not be started.
+    /// Starts a command with its output appended to `log`. It gets its own process group, so that Ctrl-C does not reach
+    /// it.
     pub fn start(name: &str, mut command: Command, log: &Path) -> Result<Self> {
         let file = OpenOptions::new()
             .create(true)
@@ -92,42 +81,34 @@ impl Process {
         Ok(Self { name: name.into(), log: log.into(), child })
     }
 
-    /// The process id.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// The file with everything it printed.
     #[must_use]
     pub fn log(&self) -> &Path {
         &self.log
     }
 
-    /// How it ended, or `None` while it runs.
-    ///
-    /// # Errors
-    /// If the system cannot tell.
+    /// The exit status, or `None` while it runs.
     pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
         self.child.try_wait().with_context(|| format!("cannot tell whether {} still runs", self.name))
     }
 
-    /// Sends SIGKILL and does not wait; a process that has ended is left alone.
+    /// Sends SIGKILL without waiting.
     pub fn begin_kill(&mut self) {
-        // The only failure is a process that is gone, which is what was asked for.
+        // This fails only if the process has already exited.
         let _ = self.child.kill();
     }
 
-    /// Sends SIGKILL and waits for the end.
+    /// Sends SIGKILL and waits for the exit.
     pub fn kill(&mut self) {
         self.begin_kill();
         let _ = self.child.wait();
     }
 
-    /// Waits until this very process listens on a port of 127.0.0.1.
-    ///
-    /// # Errors
-    /// If it ends first, with the end of its log, or at the deadline.
+    /// Waits until this process, and not another, listens on a loopback port.
     pub(crate) fn wait_listening(&mut self, port: u16, timeout: Duration) -> Result<Listening> {
         let deadline = Instant::now() + timeout;
         loop {
@@ -140,7 +121,7 @@ impl Process {
                 if self.log_tail().contains("address already in use") {
                     return Ok(Listening::PortTaken);
                 }
-                return Err(self.failure("ended instead of listening"));
+                return Err(self.failure("exited before listening"));
             }
             if Instant::now() > deadline {
                 return Err(self.failure(&format!("did not listen on port {port} within {timeout:?}")));
@@ -149,11 +130,11 @@ impl Process {
         }
     }
 
-    /// Fails if the process has ended.
+    /// Fails if the process has exited.
     pub(crate) fn must_run(&mut self) -> Result<()> {
         match self.ended()? {
             None => Ok(()),
-            Some(status) => bail!(self.failure(&format!("ended unexpectedly ({status})"))),
+            Some(status) => bail!(self.failure(&format!("exited unexpectedly ({status})"))),
         }
     }
 
@@ -182,11 +163,11 @@ impl Drop for Process {
     }
 }
 
-/// What became of a process that was to listen.
+/// The outcome of waiting for a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Listening {
     Yes,
-    /// It ended because another program has the port.
+    /// The process exited because another one has the port.
     PortTaken,
 }
 
@@ -205,12 +186,8 @@ pub(crate) fn last_lines(text: &str) -> String {
     lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n")
 }
 
-/// Ends every process that this one has adopted (see [`sys::adopt_orphans`]), and what those leave behind in turn.
-///
-/// Meant for the very end of a program: it also kills children whose handles are still held.
-///
-/// # Errors
-/// If `/proc` cannot be read, or some process does not end within the timeout.
+/// Kills every child, including adopted ones (see [`sys::adopt_orphans`]) and their descendants. Call it only just
+/// before exiting: it also kills children whose handles are still held.
 pub fn end_children(timeout: Duration) -> Result<()> {
     let deadline = Instant::now() + timeout;
     loop {
@@ -219,12 +196,12 @@ pub fn end_children(timeout: Duration) -> Result<()> {
             return Ok(());
         }
         for child in &children {
-            // A child that ended in between is what we want.
+            // Errors mean that the child has already exited.
             let _ = sys::send_signal(*child, libc::SIGKILL);
             let _ = sys::reap(*child);
         }
         if Instant::now() > deadline {
-            bail!("processes {children:?} do not end after SIGKILL; look at what they wait for in /proc/PID/stack");
+            bail!("processes {children:?} survived SIGKILL; /proc/PID/stack shows where they are blocked");
         }
         thread::sleep(POLL);
     }

@@ -1,4 +1,4 @@
-//! What the standard library does not offer of Linux: the whole `unsafe` code of this crate, each call a few lines.
+//! Linux system calls and `/proc` lookups that the standard library lacks. Holds all of this crate's `unsafe` code.
 
 use std::ffi::CString;
 use std::fs;
@@ -8,12 +8,12 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-/// A signal that this process was sent.
+/// A received signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Signal {
     /// The number, as in `libc::SIGINT`.
     pub number: i32,
-    /// The kernel sent it (Ctrl-C on the terminal), so that the whole foreground group has it already.
+    /// Sent by the kernel (Ctrl-C), so the whole foreground process group already has it.
     pub from_kernel: bool,
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn die_with_parent(command: &mut Command) {
             if libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) != 0 {
                 return Err(io::Error::last_os_error());
             }
-            // The parent may have died before the line above: then nobody would send the signal any more.
+            // The parent may have died before prctl, in which case no signal would come.
             if libc::getppid() != parent {
                 return Err(io::Error::from_raw_os_error(libc::ESRCH));
             }
@@ -46,9 +46,6 @@ pub(crate) fn die_with_parent(command: &mut Command) {
 }
 
 /// Sends a signal to one process.
-///
-/// # Errors
-/// Those of kill(2): `ESRCH` if the process is gone.
 #[allow(unsafe_code, reason = "the standard library can only send SIGKILL")]
 pub fn send_signal(pid: u32, number: i32) -> io::Result<()> {
     let pid = libc::pid_t::try_from(pid).map_err(io::Error::other)?;
@@ -56,10 +53,7 @@ pub fn send_signal(pid: u32, number: i32) -> io::Result<()> {
     if unsafe { libc::kill(pid, number) } == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Holds back the given signals in this thread and in all threads it starts from now on, for [`wait_signal`] to take.
-///
-/// # Errors
-/// Those of pthread_sigmask(3).
+/// Blocks signals in this thread and all threads that it starts later, for [`wait_signal`] to receive.
 #[allow(unsafe_code, reason = "the standard library knows no signals")]
 pub fn block_signals(numbers: &[i32]) -> io::Result<()> {
     let set = signal_set(numbers);
@@ -71,9 +65,6 @@ pub fn block_signals(numbers: &[i32]) -> io::Result<()> {
 }
 
 /// Waits for one of the given signals, which [`block_signals`] holds back.
-///
-/// # Errors
-/// Those of sigwaitinfo(2).
 #[allow(unsafe_code, reason = "the standard library knows no signals")]
 pub fn wait_signal(numbers: &[i32]) -> io::Result<Signal> {
     let set = signal_set(numbers);
@@ -106,20 +97,14 @@ fn signal_set(numbers: &[i32]) -> libc::sigset_t {
     }
 }
 
-/// Makes this process the parent of what its children leave behind, so that it can find and end them.
-///
-/// # Errors
-/// Those of prctl(2).
+/// Makes this process a subreaper, so that it can find and kill orphaned descendants.
 #[allow(unsafe_code, reason = "the standard library does not offer prctl")]
 pub fn adopt_orphans() -> io::Result<()> {
     // SAFETY: prctl takes integers here.
     if unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1) } == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Takes the exit status of a child that no `std::process::Child` stands for; `false` while it runs.
-///
-/// # Errors
-/// Those of waitpid(2).
+/// Reaps a child that has no `std::process::Child` handle. Returns false while it runs.
 #[allow(unsafe_code, reason = "adopted children have no handle in the standard library")]
 pub fn reap(pid: u32) -> io::Result<bool> {
     let pid = libc::pid_t::try_from(pid).map_err(io::Error::other)?;
@@ -130,10 +115,7 @@ pub fn reap(pid: u32) -> io::Result<bool> {
     }
 }
 
-/// How many file descriptors a process may open: the limit in force, and what it may raise itself to.
-///
-/// # Errors
-/// Those of getrlimit(2).
+/// The soft and hard limits on open file descriptors.
 #[allow(unsafe_code, reason = "the standard library does not offer getrlimit")]
 pub fn descriptor_limits() -> io::Result<(u64, u64)> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
@@ -146,27 +128,21 @@ pub fn descriptor_limits() -> io::Result<(u64, u64)> {
 }
 
 /// Free bytes, for this user, on the file system of an existing path.
-///
-/// # Errors
-/// Those of statvfs(3).
 #[allow(unsafe_code, reason = "the standard library does not offer statvfs")]
 #[allow(clippy::unnecessary_cast, reason = "the fields are narrower on 32-bit systems")]
 pub fn free_disk_bytes(path: &Path) -> io::Result<u64> {
     let path = CString::new(path.as_os_str().as_bytes())?;
-    // SAFETY: the path ends in NUL, and the answer is plain data of this frame, read only after success.
+    // SAFETY: the path ends in NUL, and the result is plain data of this frame, read only after success.
     unsafe {
-        let mut answer: libc::statvfs = std::mem::zeroed();
-        if libc::statvfs(path.as_ptr(), &raw mut answer) != 0 {
+        let mut stats: libc::statvfs = std::mem::zeroed();
+        if libc::statvfs(path.as_ptr(), &raw mut stats) != 0 {
             return Err(io::Error::last_os_error());
         }
-        Ok((answer.f_bavail as u64).saturating_mul(answer.f_frsize as u64))
+        Ok((stats.f_bavail as u64).saturating_mul(stats.f_frsize as u64))
     }
 }
 
 /// The processes whose parent is `pid`.
-///
-/// # Errors
-/// If `/proc` cannot be listed.
 pub fn children(pid: u32) -> io::Result<Vec<u32>> {
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc")? {
@@ -174,11 +150,11 @@ pub fn children(pid: u32) -> io::Result<Vec<u32>> {
         let Some(child) = name.to_str().and_then(|name| name.parse::<u32>().ok()) else {
             continue;
         };
-        // A process that ended since the listing is no child any more.
+        // The process may have exited since the listing.
         let Ok(stat) = fs::read_to_string(format!("/proc/{child}/stat")) else {
             continue;
         };
-        // The name, in parentheses, may hold anything; state and parent follow the last of them.
+        // The name in parentheses may contain anything. State and parent follow the last `)`.
         let parent = stat.rsplit(')').next().and_then(|rest| rest.split_whitespace().nth(1));
         if parent == Some(pid.to_string().as_str()) {
             found.push(child);
@@ -187,37 +163,31 @@ pub fn children(pid: u32) -> io::Result<Vec<u32>> {
     Ok(found)
 }
 
-/// Whether this very process listens on a port of 127.0.0.1.
+/// Whether the given process listens on a loopback port.
 ///
-/// A connection alone would not tell: another program may have taken the port first.
-///
-/// # Errors
-/// If `/proc` cannot be read; a process that is gone does not listen.
+/// A successful connection would not prove it, because another process may have taken the port first.
 pub fn listens(pid: u32, port: u16) -> io::Result<bool> {
     const LISTEN: &str = "0A";
     let wanted = sockets(port, |_, state| state == LISTEN)?;
     if wanted.is_empty() { Ok(false) } else { has_any(pid, &wanted) }
 }
 
-/// The process with a connection from one port of 127.0.0.1 to another. The first alone would not tell: the kernel gives
-/// the same port to connections that lead to different places.
-///
-/// # Errors
-/// If `/proc` cannot be read.
+/// Finds the process with a loopback connection between two ports. Both are needed, because the kernel reuses a source
+/// port for different destinations.
 pub fn caller(from: u16, to: u16) -> io::Result<Option<u32>> {
     let wanted = sockets(from, |remote, _| remote == loopback(to))?;
     let pids = fs::read_dir("/proc")?.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    // Those of others cannot be looked into, and are not asked for.
+    // Other users' processes are unreadable, and never the one we want.
     let mut owners = pids.filter(|pid| has_any(*pid, &wanted).unwrap_or(false));
     Ok(owners.next())
 }
 
-/// A port of 127.0.0.1, as `/proc/net/tcp` writes it.
+/// A loopback address in the format of `/proc/net/tcp`.
 fn loopback(port: u16) -> String {
     format!("0100007F:{port:04X}")
 }
 
-/// Names of the sockets at a port of 127.0.0.1, as links in `/proc` have them. They are wanted by their other end and state.
+/// Lists the `socket:[inode]` names of sockets on a loopback port, filtered by remote address and state.
 fn sockets(port: u16, is_wanted: impl Fn(&str, &str) -> bool) -> io::Result<Vec<String>> {
     let local = loopback(port);
     let sockets = fs::read_to_string("/proc/net/tcp")?;

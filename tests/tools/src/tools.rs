@@ -108,7 +108,7 @@ fn on_path(name: &str) -> Option<PathBuf> {
     env::split_paths(&env::var_os("PATH")?).map(|folder| folder.join(name)).find(|path| path.is_file())
 }
 
-/// Where the programs are kept, one folder for each set of pins.
+/// The cache directory, with one folder per pinned program.
 pub(crate) fn cache_dir() -> Result<PathBuf> {
     let from = |name: &str| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let dir = if let Some(dir) = from("DROVER_TEST_CACHE") {

@@ -18,7 +18,7 @@ spec:
     spec: {containers: [{name: web, image: example.com/web}]}
 "#;
 
-/// A process that ended but was not waited for would still be there.
+/// Returns the processes that still exist, including zombies.
 fn running(pids: &[u32]) -> Vec<u32> {
     pids.iter().copied().filter(|pid| Path::new(&format!("/proc/{pid}")).exists()).collect()
 }
@@ -31,7 +31,7 @@ fn a_deployment_becomes_available_and_nothing_is_left() {
     let ready =
         cluster.kubectl_text(["get", "deployment", "web", "-o", "jsonpath={.status.readyReplicas}"], "").unwrap();
     assert_eq!(ready, "3");
-    // The heartbeat without which the node, and with it what runs there, counts as lost after 50 s.
+    // Without this heartbeat, the node and its pods count as lost after 50 s.
     let lease = ["wait", "--for=create", "lease/node-1", "-n", "kube-node-lease", "--timeout=300s"];
     cluster.kubectl_text(lease, "").unwrap();
 
@@ -75,7 +75,7 @@ fn the_apiserver_stops_and_comes_back_with_its_data() {
     assert_eq!(std::fs::read(cluster.kubeconfig()).unwrap(), kubeconfig, "the same port and certificate");
     let reads =
         cluster.audit().unwrap().into_iter().filter(|entry| entry.verb == "get" && entry.name == "kept").count();
-    assert_eq!(reads, 1, "the log goes on, and the request that met a closed port is not in it");
+    assert_eq!(reads, 1, "the audit log continues, without the request that was refused");
 
     cluster.kill();
     assert_eq!(running(&cluster.pids()), [0; 0]);
@@ -84,7 +84,7 @@ fn the_apiserver_stops_and_comes_back_with_its_data() {
 #[test]
 fn clusters_start_in_parallel_and_share_nothing() {
     let options = ["one", "two", "three"].map(Options::bare).to_vec();
-    // In a thread that ends: the processes must not end with it.
+    // Start them from a short-lived thread: the processes must outlive it.
     let clusters = std::thread::spawn(|| Cluster::start_all(options)).join().unwrap().unwrap();
     std::thread::sleep(Duration::from_millis(300));
     for cluster in &clusters {
@@ -98,7 +98,7 @@ fn clusters_start_in_parallel_and_share_nothing() {
 }
 
 #[test]
-fn a_directory_with_something_in_it_is_refused() {
+fn rejects_a_non_empty_directory() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("precious"), "data").unwrap();
     let options = Options { dir: Some(PathBuf::from(dir.path())), ..Options::bare("kept") };

@@ -1,4 +1,4 @@
-//! The program `testkube`: what the command gets, how the end is handed on, and that a violent end leaves nothing.
+//! The `testkube` program: arguments, exit codes, signals and cleanup.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs;
@@ -14,19 +14,19 @@ const TESTKUBE: &str = env!("CARGO_BIN_EXE_testkube");
 fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(180);
     while !condition() {
-        assert!(Instant::now() < deadline, "waited in vain: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// A zombie that nobody has taken yet does not run any more.
+/// A zombie does not count as running.
 fn runs(pid: u32) -> bool {
     let state = |stat: String| stat.rsplit(')').next().map(|rest| rest.trim_start().starts_with('Z'));
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| state(stat) == Some(false))
 }
 
 #[test]
-fn the_command_gets_the_clusters_and_gives_the_exit_code() {
+fn the_command_gets_the_clusters_and_sets_the_exit_code() {
     let dir = tempfile::tempdir().unwrap();
     let script = r#"test "$DROVER_KUBECONFIGS" = "$1:$2" || exit 3
         test "$*" = "$1 $2 --kubeconfig $1 --kubeconfig $2" || exit 4
@@ -52,11 +52,11 @@ fn the_command_gets_the_clusters_and_gives_the_exit_code() {
 #[test]
 fn signals_reach_the_command() {
     let dir = tempfile::tempdir().unwrap();
-    let begun = dir.path().join("begun");
+    let started = dir.path().join("begun");
     let script = r#"trap 'exit 9' TERM; touch "$1"; while :; do sleep 0.1; done"#;
     let mut testkube =
-        Command::new(TESTKUBE).args(["run", "--bare", "--", "sh", "-c", script, "sh"]).arg(&begun).spawn().unwrap();
-    wait_until("the command begins", || begun.exists());
+        Command::new(TESTKUBE).args(["run", "--bare", "--", "sh", "-c", script, "sh"]).arg(&started).spawn().unwrap();
+    wait_until("the command begins", || started.exists());
     sys::send_signal(testkube.id(), libc::SIGTERM).unwrap();
     assert_eq!(testkube.wait().unwrap().code(), Some(9));
 }
@@ -64,18 +64,18 @@ fn signals_reach_the_command() {
 #[test]
 fn a_killed_testkube_leaves_no_process() {
     let dir = tempfile::tempdir().unwrap();
-    let begun = dir.path().join("begun");
+    let started = dir.path().join("begun");
     let script = r#"touch "$1"; exec sleep 1000"#;
     let mut testkube = Command::new(TESTKUBE)
         .args(["run", "--dir"])
         .arg(dir.path().join("clusters"))
         .args(["--", "sh", "-c", script, "sh"])
-        .arg(&begun)
+        .arg(&started)
         .spawn()
         .unwrap();
-    wait_until("the command begins", || Path::new(&begun).exists());
+    wait_until("the command begins", || Path::new(&started).exists());
     let children = sys::children(testkube.id()).unwrap();
-    assert_eq!(children.len(), 6, "five of the cluster and the command");
+    assert_eq!(children.len(), 6, "five cluster processes and the command");
     testkube.kill().unwrap();
     testkube.wait().unwrap();
     wait_until("every process ends", || !children.iter().any(|pid| runs(*pid)));

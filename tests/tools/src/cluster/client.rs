@@ -39,20 +39,14 @@ impl Client {
         &self.dir
     }
 
-    /// Runs kubectl with the kubeconfig.
-    ///
-    /// # Errors
-    /// If kubectl cannot be run. An exit status other than 0 is no error here.
+    /// Runs kubectl against the cluster. A non-zero exit status is not an error.
     pub fn kubectl<I: IntoIterator<Item: AsRef<OsStr>>>(&self, args: I) -> Result<Output> {
         let mut command = self.command()?;
         command.args(args);
         process::output(command)
     }
 
-    /// Runs kubectl with an input (for `-f -`), and gives what it prints.
-    ///
-    /// # Errors
-    /// If kubectl cannot be run or fails, with what it printed.
+    /// Runs kubectl with `input` on stdin and returns its stdout. Fails on a non-zero exit status.
     pub fn kubectl_text<I: IntoIterator<Item: AsRef<OsStr>>>(&self, args: I, input: &str) -> Result<String> {
         let mut file = tempfile::tempfile().context("cannot make a temporary file")?;
         file.write_all(input.as_bytes()).and_then(|()| file.rewind()).context("cannot write a temporary file")?;
@@ -68,9 +62,6 @@ impl Client {
     }
 
     /// The body of a GET request; `None` for 404. Use it for polling: starting kubectl costs far more than the request.
-    ///
-    /// # Errors
-    /// The server cannot be reached, or answers with another error.
     pub fn get_raw(&self, path: &str) -> Result<Option<String>> {
         let config = fs::read_to_string(self.kubeconfig())?;
         let field =

@@ -1,4 +1,4 @@
-//! The command lines of the programs of a cluster.
+//! Command lines for a test cluster's control plane and kwok.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,8 +9,8 @@ use super::files::Files;
 use crate::install::KWOK_STAGES;
 use crate::tools::{self, Program};
 
-/// A program with the work directory as its own, and none of the user's settings in its environment. It collects garbage only
-/// once it has a lot: that is a fifth of what an API server costs until it is ready.
+/// A command that runs in the work directory with a clean environment. Go's garbage collector runs only near the memory
+/// limit, which saves a fifth of the API server's startup time.
 pub(super) fn base(dir: &Path, program: Program) -> Result<Command> {
     let mut command = Command::new(tools::program(program)?);
     command.current_dir(dir).env_clear().env("HOME", dir);
@@ -28,9 +28,9 @@ pub(super) fn etcd(files: &Files, port: u16) -> Result<Command> {
     let url = format!("http://127.0.0.1:{port}");
     command.arg("--data-dir").arg(files.path("etcd"));
     command.args(["--listen-client-urls", &url, "--advertise-client-urls", &url]);
-    // It has no peers; the system chooses a port that nobody uses.
+    // A single node needs no fixed peer port.
     command.args(["--listen-peer-urls", "http://127.0.0.1:0"]);
-    // A cluster of a test does not outlive a power failure.
+    // Test data need not survive a power failure.
     command.args(["--unsafe-no-fsync", "--log-level", "warn"]);
     Ok(command)
 }
@@ -52,7 +52,7 @@ pub(super) fn apiserver(files: &Files, port: u16, etcd_port: u16, has_controller
         command.args(["--disable-admission-plugins", "ServiceAccount"]);
     }
     command.arg("--audit-policy-file").arg(files.path("audit-policy.yaml"));
-    // Written before each answer, so that a test that has its answer finds the entry; never rotated.
+    // Blocking mode and no rotation, so that a test finds the entry as soon as it has the response.
     command.arg("--audit-log-path").arg(files.audit_log()).args(["--audit-log-mode", "blocking"]);
     command.args(["--audit-log-maxsize", "65536"]);
     Ok(command)
@@ -79,7 +79,7 @@ pub(super) fn kwok(files: &Files) -> Result<Command> {
     let mut command = base(files.dir(), Program::Kwok)?;
     command.arg("--kubeconfig").arg(files.kubeconfig("kwok"));
     command.arg("--config").arg(tools::data_dir(Program::Kwok)?.join(KWOK_STAGES)).arg("--manage-all-nodes=true");
-    // Without leases, nodes turn NotReady after a while, and what runs on them unavailable.
+    // Without leases, the node soon turns NotReady and its pods become unavailable.
     command.args(["--node-lease-duration-seconds", "40"]);
     Ok(command)
 }

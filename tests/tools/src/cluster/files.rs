@@ -1,4 +1,4 @@
-//! The files in the work directory of a cluster.
+//! Creates the keys, tokens and kubeconfigs in a test cluster's work directory.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Write};
@@ -10,17 +10,17 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use tempfile::TempDir;
 
-/// Everybody who has a token, each under a name of their own so that the audit log tells them apart.
+/// Each component has its own user, so that the audit log tells them apart.
 const USERS: [&str; 4] = ["admin", "controller-manager", "scheduler", "kwok"];
 
-/// Every request once, without bodies.
+/// Logs every request once, without bodies.
 const AUDIT_POLICY: &str = "apiVersion: audit.k8s.io/v1
 kind: Policy
 omitStages: [RequestReceived]
 rules: [{level: Metadata}]
 ";
 
-/// The one node of a cluster with workloads: kwok plays its kubelet.
+/// The only node of a cluster with workloads. kwok simulates its kubelet.
 pub(super) const NODE: &str = r#"{
   "apiVersion": "v1", "kind": "Node",
   "metadata": {
@@ -34,7 +34,7 @@ pub(super) const NODE: &str = r#"{
   }
 }"#;
 
-/// A work directory: removed at the end, or the caller's own and kept.
+/// A cluster's work directory.
 #[derive(Debug)]
 pub(super) enum Files {
     Temporary(TempDir),
@@ -42,7 +42,7 @@ pub(super) enum Files {
 }
 
 impl Files {
-    /// Makes the directory and the files that the programs read; the kubeconfigs come later.
+    /// Creates the directory and the programs' input files. The kubeconfigs are written later.
     pub(super) fn create(name: &str, dir: Option<&Path>) -> Result<Self> {
         let files = match dir {
             None => Self::Temporary(
@@ -84,19 +84,19 @@ impl Files {
         self.path("audit.log")
     }
 
-    /// The certificate that kube-apiserver signs itself, and its authority.
+    /// kube-apiserver's self-signed certificate and its CA.
     pub(super) fn ca(&self) -> PathBuf {
         self.path("apiserver.crt")
     }
 
-    /// The kubeconfig of a user; the file of `admin` is what everybody gets to see.
+    /// A user's kubeconfig. Tests use that of `admin`.
     pub(super) fn kubeconfig(&self, user: &str) -> PathBuf {
         self.path(&if user == "admin" { "kubeconfig".into() } else { format!("{user}.kubeconfig") })
     }
 
-    /// Writes the kubeconfig of every user, once kube-apiserver has made its certificate.
+    /// Writes all kubeconfigs. kube-apiserver must have created its certificate first.
     pub(super) fn write_kubeconfigs(&self, cluster: &str, port: u16) -> Result<()> {
-        let ca = fs::read(self.ca()).context("kube-apiserver has made no certificate")?;
+        let ca = fs::read(self.ca()).context("cannot read kube-apiserver's certificate")?;
         let ca = STANDARD.encode(ca);
         for user in USERS {
             let token = fs::read_to_string(self.path(&format!("{user}.token"))).context("cannot read a token")?;
@@ -129,7 +129,7 @@ current-context: {cluster}
         self.write_path(&self.path(name), text)
     }
 
-    /// Nobody else on the machine may read keys and tokens.
+    /// Writes a file that only its owner can read, because most contain keys or tokens.
     fn write_path(&self, path: &Path, text: &str) -> Result<()> {
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600);
@@ -138,7 +138,7 @@ current-context: {cluster}
     }
 }
 
-/// A directory of the caller's choice must be new or empty: the data of an earlier cluster would come back to life.
+/// The directory must be new or empty, or etcd would load an earlier cluster's data.
 fn new_dir(dir: &Path) -> Result<PathBuf> {
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let dir = dir.canonicalize().with_context(|| format!("cannot resolve {}", dir.display()))?;

@@ -1,4 +1,5 @@
-//! A real Kubernetes cluster of one machine: etcd and kube-apiserver, and on request everything that workloads need.
+//! Starts a real Kubernetes cluster on this machine: etcd and kube-apiserver, and optionally controllers, scheduler and
+//! kwok.
 
 mod client;
 mod commands;
@@ -8,11 +9,11 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
+use parking_lot::Mutex;
 
 use crate::audit::{self, Audit};
 use crate::fleet;
@@ -21,24 +22,22 @@ use crate::tools::{self, Program};
 pub use client::Client;
 use files::Files;
 
-/// A cluster is up in two seconds; machines that compile beside it take their time.
+/// Startup takes about two seconds, but far longer on a machine that is also compiling.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
-/// Between two questions whether the server is ready.
 const READY_POLL: Duration = Duration::from_millis(150);
-/// The port that the system offers is free only until someone else takes it.
+/// Another process can take a free port before the program binds it.
 const PORT_ATTEMPTS: usize = 8;
 
 type CommandOf = fn(&Files) -> Result<Command>;
 
-/// What a cluster is to be like.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Names the cluster and its context in the kubeconfig: lower-case letters, digits and dashes.
     pub name: String,
-    /// Runs controllers, scheduler and one fake node, so that workloads become Available (560 MB instead of 320 MB).
-    /// Without them objects are only stored: nothing makes pods, and a deleted namespace stays.
+    /// Also runs controllers, scheduler and one fake node, so that workloads become Available (560 MB instead of 320
+    /// MB). Without them no pods are created, and a deleted namespace never goes away.
     pub workloads: bool,
-    /// The work directory, new or empty, kept at the end; `None`: a temporary one, removed at the end.
+    /// A new or empty work directory to keep afterwards. `None` uses a temporary one.
     pub dir: Option<PathBuf>,
 }
 
@@ -55,10 +54,7 @@ impl Options {
         Self { workloads: true, ..Self::bare(name) }
     }
 
-    /// Installs the programs that such a cluster runs.
-    ///
-    /// # Errors
-    /// Those of [`tools::program`].
+    /// Installs the programs that this cluster needs.
     pub fn install_tools(&self) -> Result<()> {
         let mut programs = vec![Program::Etcd, Program::KubeApiserver, Program::Kubectl];
         if self.workloads {
@@ -68,7 +64,7 @@ impl Options {
     }
 }
 
-/// A running cluster; all its processes end with the value, and with this process.
+/// A running cluster. Its processes are killed on drop, or when this process exits.
 #[derive(Debug)]
 pub struct Cluster {
     name: String,
@@ -80,21 +76,19 @@ pub struct Cluster {
     etcd: Process,
     others: Vec<Process>,
     audit: Mutex<Audit>,
-    // Last, so that nobody writes into a directory that is being removed.
+    // Dropped last, so that no process writes to the directory while it is removed.
     files: Files,
 }
 
 impl Cluster {
-    /// Builds the tools if need be, starts a cluster and waits until it is ready.
-    ///
-    /// # Errors
-    /// If the tools cannot be built, or a program does not come up in time; the error quotes the end of its log.
+    /// Installs missing tools, starts a cluster and waits until it is ready. Errors quote the end of the failing
+    /// program's log.
     pub fn start(options: Options) -> Result<Self> {
         options.install_tools()?;
         let (name, workloads) = (options.name, options.workloads);
         let known = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         if name.is_empty() || !name.bytes().all(known) {
-            bail!("a cluster cannot be called {name:?}: use lower-case letters, digits and dashes");
+            bail!("invalid cluster name {name:?}: use lower-case letters, digits and dashes");
         }
         let files = Files::create(&name, options.dir.as_deref())?;
         let (etcd, etcd_port) = start_on_free_port("etcd", &files.log("etcd"), |port| commands::etcd(&files, port))?;
@@ -122,39 +116,32 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts several clusters at the same time.
-    ///
-    /// # Errors
-    /// Those of [`Cluster::start`]; then none is left running.
+    /// Starts several clusters in parallel. After an error none is left running.
     pub fn start_all(options: Vec<Options>) -> Result<Vec<Self>> {
         thread::scope(|scope| {
             let starts: Vec<_> = options.into_iter().map(|options| scope.spawn(|| Self::start(options))).collect();
-            let ended = starts.into_iter().map(|start| {
-                start.join().map_err(|_| anyhow!("starting a cluster panicked; its message stands above"))?
+            let results = starts.into_iter().map(|start| {
+                start.join().map_err(|_| anyhow!("starting a cluster panicked; see the message above"))?
             });
-            // All are joined before the first error is handed on.
-            ended.collect::<Vec<_>>().into_iter().collect()
+            // Join all threads before returning the first error.
+            results.collect::<Vec<_>>().into_iter().collect()
         })
     }
 
-    /// The name, which is that of the context in the kubeconfig too.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The process ids of everything that was started and not stopped.
+    /// The process ids of the cluster's programs.
     #[must_use]
     pub fn pids(&self) -> Vec<u32> {
         [&self.apiserver, &self.etcd].into_iter().chain(&self.others).map(Process::pid).collect()
     }
 
-    /// The requests that kube-apiserver has answered since the cluster began (watches: has begun to answer), in order.
-    ///
-    /// # Errors
-    /// If the audit log cannot be read.
+    /// All requests that kube-apiserver has answered, and all watches that it has started, in order.
     pub fn audit(&self) -> Result<Vec<audit::Entry>> {
-        let mut audit = self.audit.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut audit = self.audit.lock();
         Ok(audit.follow(&self.files.audit_log())?.to_vec())
     }
 
@@ -163,10 +150,7 @@ impl Cluster {
         self.apiserver.kill();
     }
 
-    /// Starts kube-apiserver again, on the same port with the same certificate, and waits until it is ready.
-    ///
-    /// # Errors
-    /// If it still runs or does not come up in time.
+    /// Restarts kube-apiserver with the same port and certificate, and waits until it is ready.
     pub fn start_apiserver(&mut self) -> Result<()> {
         if self.apiserver.ended()?.is_none() {
             bail!("kube-apiserver of cluster {} still runs: stop it first", self.name);
@@ -176,19 +160,13 @@ impl Cluster {
         self.wait_ready()
     }
 
-    /// Copies etcd's data to a folder that does not exist yet. The cluster is away meanwhile.
-    ///
-    /// # Errors
-    /// The disk, or a program that does not come up again.
+    /// Copies etcd's data to a new folder. The API server is down during the copy.
     pub fn back_up(&mut self, to: &Path) -> Result<()> {
         self.with_data(|data| copy(data, to))
     }
 
-    /// Puts etcd's data back to what [`Cluster::back_up`] copied; `None`: the cluster is as one that was just installed,
-    /// with the same address and certificates.
-    ///
-    /// # Errors
-    /// The disk, or a program that does not come up again.
+    /// Restores etcd's data from [`Cluster::back_up`]. `None` resets the cluster to empty, with the same address and
+    /// certificates.
     pub fn put_back(&mut self, backup: Option<&Path>) -> Result<()> {
         self.with_data(|data| {
             fs::remove_dir_all(data).context("remove etcd's data")?;
@@ -196,17 +174,17 @@ impl Cluster {
         })
     }
 
-    /// Does something with the folder of etcd's data while neither etcd nor kube-apiserver runs.
-    fn with_data(&mut self, act: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+    /// Stops etcd and kube-apiserver, calls `change` with etcd's data folder, and restarts them.
+    fn with_data(&mut self, change: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
         self.stop_apiserver();
         self.etcd.kill();
-        act(&self.files.path("etcd"))?;
+        change(&self.files.path("etcd"))?;
         let command = || commands::etcd(&self.files, self.etcd_port);
         self.etcd = start_again("etcd", &self.files.log("etcd"), self.etcd_port, command)?;
         self.start_apiserver()
     }
 
-    /// Kills everything at once, as if the machine were gone; the files stay until the value is dropped.
+    /// Kills all processes at once, like a machine failure. The files stay until the value is dropped.
     pub fn kill(&mut self) {
         let mut all: Vec<&mut Process> =
             [&mut self.apiserver, &mut self.etcd].into_iter().chain(&mut self.others).collect();
@@ -218,7 +196,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until requests succeed, and until there is a namespace to make objects in.
+    /// Waits until the API server is ready and the `default` namespace exists.
     fn wait_ready(&mut self) -> Result<()> {
         let deadline = Instant::now() + START_TIMEOUT;
         loop {
@@ -270,7 +248,7 @@ impl Drop for Cluster {
     }
 }
 
-/// Starts a program on a port that the system chooses, and on another one if that is taken meanwhile.
+/// Starts a program on a free port, retrying if another process takes the port first.
 fn start_on_free_port(name: &str, log: &Path, command: impl Fn(u16) -> Result<Command>) -> Result<(Process, u16)> {
     for _ in 0..PORT_ATTEMPTS {
         let port = free_port().context("cannot find a free port on 127.0.0.1")?;
@@ -282,16 +260,16 @@ fn start_on_free_port(name: &str, log: &Path, command: impl Fn(u16) -> Result<Co
     bail!("{name} found its port taken {PORT_ATTEMPTS} times in a row; see {}", log.display())
 }
 
-/// Starts a program again on the port that it had.
+/// Restarts a program on its previous port.
 fn start_again(name: &str, log: &Path, port: u16, command: impl Fn() -> Result<Command>) -> Result<Process> {
     let deadline = Instant::now() + START_TIMEOUT;
     loop {
         let mut process = Process::start(name, command()?, log)?;
         match process.wait_listening(port, START_TIMEOUT)? {
             Listening::Yes => return Ok(process),
-            // An outgoing connection of some program may hold the port for a moment.
+            // An outgoing connection may hold the port briefly.
             Listening::PortTaken if Instant::now() < deadline => thread::sleep(READY_POLL),
-            Listening::PortTaken => bail!(process.failure("does not get its port back")),
+            Listening::PortTaken => bail!(process.failure("cannot bind its previous port")),
         }
     }
 }
@@ -302,10 +280,7 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
     fleet::run(command).map(drop)
 }
 
-/// A port of 127.0.0.1 that is free at this moment.
-///
-/// # Errors
-/// No socket can be opened.
+/// A loopback port that is free right now.
 pub fn free_port() -> std::io::Result<u16> {
     Ok(TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port())
 }

@@ -33,7 +33,7 @@ enum Verb {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<std::ffi::OsString>,
     },
-    /// Start clusters, run a command, end the clusters, and exit with the code of the command
+    /// Start clusters, run a command, stop the clusters, and exit with the code of the command
     Run(run::Arguments),
 }
 
@@ -45,7 +45,7 @@ fn main() -> ExitCode {
         Verb::Run(arguments) => run::run(arguments),
     };
     result.unwrap_or_else(|error| {
-        // Where stderr is closed, the exit code has to do.
+        // If stderr is closed, the exit code is the only report.
         let _ = writeln!(io::stderr(), "testkube: {error:#}");
         ExitCode::FAILURE
     })

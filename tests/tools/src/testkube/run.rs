@@ -1,4 +1,4 @@
-//! `testkube run`: clusters around a command.
+//! `testkube run`: starts clusters, runs a command and stops them again.
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Write};
@@ -13,11 +13,10 @@ use anyhow::{Context, Result, bail};
 use tests_tools::sys::{self, Signal};
 use tests_tools::{Cluster, Options, Program, process, tools};
 
-/// What is handed on to the command.
+/// Signals forwarded to the command.
 const SIGNALS: [i32; 2] = [libc::SIGINT, libc::SIGTERM];
-/// Between two looks whether the command has ended.
 const POLL: Duration = Duration::from_millis(50);
-/// For what the command left behind.
+/// Timeout for killing the command's leftover processes.
 const END_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(clap::Args)]
@@ -41,16 +40,16 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: Arguments) -> Result<ExitCode> {
-    // First, with signals as usual: a build takes minutes, and Ctrl-C should end it.
+    // Install before blocking signals: a build takes minutes, and Ctrl-C should stop it.
     options(&arguments).iter().try_for_each(Options::install_tools)?;
     let path = arguments.renderers.then(|| tools::path_with(&[Program::Kustomize, Program::Helm])).transpose()?;
-    sys::block_signals(&SIGNALS).context("cannot hold back signals")?;
+    sys::block_signals(&SIGNALS).context("cannot block signals")?;
     let signals = watch_signals()?;
     sys::adopt_orphans().context("cannot become the parent of orphans")?;
     let clusters = Cluster::start_all(options(&arguments))?;
     announce(&clusters)?;
     let kubeconfigs: Vec<PathBuf> = clusters.iter().map(|cluster| cluster.kubeconfig()).collect();
-    // A signal that came during the start ends us here, in order.
+    // Handle a signal that arrived during startup.
     if let Ok(signal) = signals.try_recv() {
         return Ok(exit_code(ExitStatus::from_raw(signal.number)));
     }
@@ -69,7 +68,7 @@ fn options(arguments: &Arguments) -> Vec<Options> {
     (1..=arguments.clusters).map(option).collect()
 }
 
-/// One line for each cluster, on stderr: stdout belongs to the command.
+/// Prints one line per cluster to stderr, because stdout belongs to the command.
 fn announce(clusters: &[Cluster]) -> Result<()> {
     let mut errors = io::stderr().lock();
     for cluster in clusters {
@@ -80,16 +79,16 @@ fn announce(clusters: &[Cluster]) -> Result<()> {
 }
 
 fn run_command(
-    words: &[OsString],
+    args: &[OsString],
     kubeconfigs: &[PathBuf],
     path: Option<OsString>,
     signals: &Receiver<Signal>,
 ) -> Result<ExitStatus> {
-    let mut words = expand(words, kubeconfigs)?.into_iter();
-    let mut command = Command::new(words.next().context("no command")?);
+    let mut args = expand(args, kubeconfigs)?.into_iter();
+    let mut command = Command::new(args.next().context("no command")?);
     let joined =
         std::env::join_paths(kubeconfigs).context("a work directory has a colon in its path; use another --dir")?;
-    command.args(words).env("DROVER_KUBECONFIGS", joined);
+    command.args(args).env("DROVER_KUBECONFIGS", joined);
     command.envs(path.map(|path| ("PATH", path)));
     let mut child = process::spawn(command)?;
     loop {
@@ -97,41 +96,41 @@ fn run_command(
             return Ok(status);
         }
         match signals.recv_timeout(POLL) {
-            // Ctrl-C on a terminal has reached the command already: it is in our process group.
+            // Ctrl-C has already reached the command, which is in our process group.
             Ok(Signal { from_kernel: true, .. }) | Err(RecvTimeoutError::Timeout) => {}
-            // It may have ended just now.
+            // The command may have just exited.
             Ok(signal) => drop(sys::send_signal(child.id(), signal.number)),
             Err(RecvTimeoutError::Disconnected) => bail!("cannot wait for signals"),
         }
     }
 }
 
-fn expand(words: &[OsString], kubeconfigs: &[PathBuf]) -> Result<Vec<OsString>> {
+fn expand(args: &[OsString], kubeconfigs: &[PathBuf]) -> Result<Vec<OsString>> {
     let mut expanded = Vec::new();
-    for word in words {
-        if word == OsStr::new("{kubeconfigs}") {
+    for arg in args {
+        if arg == OsStr::new("{kubeconfigs}") {
             for path in kubeconfigs {
                 expanded.extend(["--kubeconfig".into(), path.into()]);
             }
-        } else if let Some(number) = placeholder(word) {
+        } else if let Some(number) = placeholder(arg) {
             let path = number.parse::<usize>().ok().and_then(|number| kubeconfigs.get(number.checked_sub(1)?));
             let path = path.with_context(|| {
-                format!("there is no {}: clusters are numbered 1 to {}", word.display(), kubeconfigs.len())
+                format!("there is no {}: clusters are numbered 1 to {}", arg.display(), kubeconfigs.len())
             })?;
             expanded.push(path.into());
         } else {
-            expanded.push(word.clone());
+            expanded.push(arg.clone());
         }
     }
     Ok(expanded)
 }
 
 /// The `N` of `{kubeconfig:N}`.
-fn placeholder(word: &OsStr) -> Option<&str> {
-    word.to_str()?.strip_prefix("{kubeconfig:")?.strip_suffix('}')
+fn placeholder(arg: &OsStr) -> Option<&str> {
+    arg.to_str()?.strip_prefix("{kubeconfig:")?.strip_suffix('}')
 }
 
-/// Takes the signals that are held back, in a thread of its own.
+/// Receives the blocked signals on a separate thread.
 fn watch_signals() -> Result<Receiver<Signal>> {
     let (sender, receiver) = channel();
     let watch = move || {
@@ -145,7 +144,7 @@ fn watch_signals() -> Result<Receiver<Signal>> {
     Ok(receiver)
 }
 
-/// As a shell gives it: 128 and the signal for a command that was killed.
+/// Converts a status like a shell does: 128 plus the signal number for a killed command.
 pub(crate) fn exit_code(status: ExitStatus) -> ExitCode {
     let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal)).unwrap_or(1);
     ExitCode::from(u8::try_from(code).unwrap_or(1))
@@ -158,10 +157,10 @@ mod tests {
     #[test]
     fn placeholders_are_whole_arguments() {
         let paths = [PathBuf::from("/a"), PathBuf::from("/b")];
-        let words = |text: &str| text.split(' ').map(OsString::from).collect::<Vec<_>>();
-        let expanded = expand(&words("x {kubeconfig:2} {kubeconfigs} y{kubeconfig:1}"), &paths).ok();
-        assert_eq!(expanded, Some(words("x /b --kubeconfig /a --kubeconfig /b y{kubeconfig:1}")));
-        assert!(expand(&words("{kubeconfig:0}"), &paths).is_err());
-        assert!(expand(&words("{kubeconfig:3}"), &paths).is_err());
+        let args = |text: &str| text.split(' ').map(OsString::from).collect::<Vec<_>>();
+        let expanded = expand(&args("x {kubeconfig:2} {kubeconfigs} y{kubeconfig:1}"), &paths).ok();
+        assert_eq!(expanded, Some(args("x /b --kubeconfig /a --kubeconfig /b y{kubeconfig:1}")));
+        assert!(expand(&args("{kubeconfig:0}"), &paths).is_err());
+        assert!(expand(&args("{kubeconfig:3}"), &paths).is_err());
     }
 }
