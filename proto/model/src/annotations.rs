@@ -1,28 +1,28 @@
-//! What the annotations of one object ask of whoever applies and removes it.
+//! Parses the annotations that control how an object is applied and pruned.
 //!
-//! Hub and spoke read them here, so that the guard counts what the spoke will do. Words of Helm, Argo CD and Flux are
-//! read as the same.
+//! The hub and the spoke share this one parser, so the deletion guard counts exactly what the spoke will delete. The
+//! equivalent Helm, Argo CD and Flux annotations are honoured too.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use crate::{GroupKind, assign, object};
 
-/// What becomes of an object that its bundle names no more: [`Prune`].
+/// Selects the [`Prune`] policy.
 pub const PRUNE: &str = "drover.dev/prune";
-/// Whether an object is changed once it is there: `createOnly`.
+/// With `createOnly`, the object is created but never updated.
 pub const APPLY: &str = "drover.dev/apply";
-/// What to do where a field can't be changed: [`Replace`].
+/// Selects the [`Replace`] policy.
 pub const REPLACE: &str = "drover.dev/replace";
-/// On a hook, when it goes again once it has run: `succeeded`, `failed`, or both with a comma.
+/// When to delete a finished hook: `succeeded`, `failed`, or both, separated by a comma.
 pub const HOOK_DELETE: &str = "drover.dev/hook-delete";
-/// On a live object, `disabled`: hands off.
+/// On a live object, `disabled` stops Drover from changing it.
 pub const RECONCILE: &str = "drover.dev/reconcile";
 
 /// On a webhook configuration, `false`: create it without waiting for its Service.
 pub const WAIT_FOR_ENDPOINTS: &str = "drover.dev/wait-for-endpoints";
 
-/// How far the `drover.dev/order` of hooks lies before and after that of everything else.
+/// Offset of the `drover.dev/order` of pre hooks (negative) and post hooks (positive) from that of ordinary objects.
 pub const HOOK_DISTANCE: i32 = 1_000_000;
 
 const HELM_POLICY: &str = "helm.sh/resource-policy";
@@ -32,54 +32,52 @@ const FLUX_APPLY: &str = "kustomize.toolkit.fluxcd.io/ssa";
 const FLUX_FORCE: &str = "kustomize.toolkit.fluxcd.io/force";
 const FLUX_RECONCILE: &str = "kustomize.toolkit.fluxcd.io/reconcile";
 
-/// All annotations that [`Wishes::read`] reads.
+/// Every annotation that [`ObjectPolicy::read`] reads.
 pub const READ: [&str; 9] =
     [PRUNE, APPLY, REPLACE, HOOK_DELETE, HELM_POLICY, ARGO_OPTIONS, FLUX_PRUNE, FLUX_APPLY, FLUX_FORCE];
 
-/// What becomes of an object that its bundle names no more.
+/// How to prune an object that was removed from its bundle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Prune {
-    /// It goes, after the new objects are Healthy.
+    /// Delete it once the new objects are Healthy.
     #[default]
     Delete,
-    /// It goes before the new objects are applied: it holds a port or a volume.
+    /// Delete it before the new objects are applied, for example to free a port or a volume.
     First,
-    /// It goes once somebody said so.
+    /// Delete it only after an operator approves.
     Confirm,
-    /// It stays, owned by nobody.
+    /// Leave it in the cluster without an owner.
     Keep,
 }
 
-/// What to do where a field can't be changed.
+/// How to handle a change to an immutable field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Replace {
-    /// Say so, and leave it.
+    /// Report the error and leave the object unchanged.
     Never,
-    /// Delete it and make it anew.
+    /// Delete and recreate the object.
     Recreate,
-    /// The same, and what it owns (pods) stays for its successor.
+    /// Recreate the object but orphan its dependents (pods), so that the new object adopts them.
     Orphan,
 }
 
-/// What one object asks for.
+/// Per-object apply and prune options.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wishes {
-    /// When its bundle names it no more.
     #[serde(default, skip_serializing_if = "is_default")]
     pub prune: Prune,
-    /// Made once, never changed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub create_only: bool,
-    /// Where a field can't be changed; `None`: as its kind has it.
+    /// `None` selects the default for the object's kind.
     #[serde(default, skip_serializing_if = "is_default")]
     pub replace: Option<Replace>,
-    /// A hook that goes once it has succeeded.
+    /// Delete this hook after it succeeds.
     #[serde(default, skip_serializing_if = "is_default")]
     pub delete_succeeded: bool,
-    /// A hook that goes once it has failed.
+    /// Delete this hook after it fails.
     #[serde(default, skip_serializing_if = "is_default")]
     pub delete_failed: bool,
 }
@@ -88,49 +86,44 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// An annotation that says nothing that is known.
+/// A Drover annotation with an unknown value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("annotation {annotation}: {value:?} is none of {known}")]
+#[error("annotation {annotation}: invalid value {value:?}; expected one of: {known}")]
 pub struct BadWish {
-    /// Which annotation.
     pub annotation: &'static str,
-    /// What it says.
     pub value: String,
-    /// What it may say.
+    /// The valid values, separated by commas.
     pub known: &'static str,
 }
 
 impl Wishes {
-    /// Reads the annotations of a manifest. Drover's own win; of several others the more careful one does.
-    ///
-    /// # Errors
-    /// An annotation of Drover's own has a value that is not known.
+    /// Parses a manifest's annotations. Drover's take precedence; among those of other tools, the safest wins.
     pub fn read(manifest: &Json) -> Result<Self, BadWish> {
         let own = |name| object::annotation(manifest, name);
         let bad = |annotation, value: &str, known| Err(BadWish { annotation, value: value.to_owned(), known });
-        let others = Self::of_others(manifest);
+        let foreign = Self::of_others(manifest);
         let prune = match own(PRUNE) {
-            None => others.prune,
+            None => foreign.prune,
             Some("keep") => Prune::Keep,
             Some("confirm") => Prune::Confirm,
             Some("first") => Prune::First,
             Some(value) => return bad(PRUNE, value, "keep, confirm, first"),
         };
         let create_only = match own(APPLY) {
-            None => others.create_only,
+            None => foreign.create_only,
             Some("createOnly") => true,
             Some(value) => return bad(APPLY, value, "createOnly"),
         };
         let replace = match own(REPLACE) {
-            None => others.replace,
+            None => foreign.replace,
             Some("never") => Some(Replace::Never),
             Some("recreate") => Some(Replace::Recreate),
             Some("orphan") => Some(Replace::Orphan),
             Some(value) => return bad(REPLACE, value, "never, recreate, orphan"),
         };
         let (mut delete_succeeded, mut delete_failed) = (false, false);
-        for word in own(HOOK_DELETE).into_iter().flat_map(|value| value.split(',')) {
-            match word.trim() {
+        for expected in own(HOOK_DELETE).into_iter().flat_map(|value| value.split(',')) {
+            match expected.trim() {
                 "succeeded" => delete_succeeded = true,
                 "failed" => delete_failed = true,
                 value => return bad(HOOK_DELETE, value, "succeeded, failed"),
@@ -140,19 +133,25 @@ impl Wishes {
     }
 
     fn of_others(manifest: &Json) -> Self {
-        let says = |name, word: &str| object::annotation(manifest, name).is_some_and(|value| is(value, word));
-        // Flux reads each of its keys as a label too.
-        let flux = |name, word| says(name, word) || object::label(manifest, name).is_some_and(|value| is(value, word));
+        let has_value =
+            |name, expected: &str| object::annotation(manifest, name).is_some_and(|value| is(value, expected));
+        // Flux accepts each of its keys as a label too.
+        let flux = |name, expected| {
+            has_value(name, expected) || object::label(manifest, name).is_some_and(|value| is(value, expected))
+        };
         let options = object::annotation(manifest, ARGO_OPTIONS).unwrap_or_default();
-        let has = |option: &str| options.split(',').any(|one| is(one, option));
-        let prune =
-            if says(HELM_POLICY, "keep") || flux(FLUX_PRUNE, "disabled") || has("Prune=false") || has("Delete=false") {
-                Prune::Keep
-            } else if has("Prune=confirm") || has("Delete=confirm") {
-                Prune::Confirm
-            } else {
-                Prune::Delete
-            };
+        let has = |option: &str| options.split(',').any(|item| is(item, option));
+        let prune = if has_value(HELM_POLICY, "keep")
+            || flux(FLUX_PRUNE, "disabled")
+            || has("Prune=false")
+            || has("Delete=false")
+        {
+            Prune::Keep
+        } else if has("Prune=confirm") || has("Delete=confirm") {
+            Prune::Confirm
+        } else {
+            Prune::Delete
+        };
         // `Replace=true` alone means `kubectl replace`, which deletes nothing.
         let is_replaced = has("Force=true") || flux(FLUX_FORCE, "enabled");
         Self {
@@ -163,14 +162,15 @@ impl Wishes {
         }
     }
 
-    /// Reads the annotations of a live object: somebody may have asked there for more care than Git does.
+    /// Parses a live object's annotations, which may ask for more protection than Git does. If a Drover annotation is
+    /// invalid, only those of other tools are used.
     #[must_use]
     pub fn read_live(object: &Json) -> Self {
         Self::read(object).unwrap_or_else(|_| Self::of_others(object))
     }
 
-    /// What is done where a field of an object of this kind can't be changed. What takes data or other objects along
-    /// is never replaced.
+    /// The effective [`Replace`] policy. Protected kinds are never replaced, because that would delete data or other
+    /// objects.
     #[must_use]
     pub fn replacing(&self, kind: &GroupKind) -> Replace {
         if assign::is_protected(kind) {
@@ -181,16 +181,16 @@ impl Wishes {
     }
 }
 
-/// Whether somebody asked, on the live object with this metadata, that hands are kept off it.
+/// Whether a live object's metadata disables reconciliation.
 #[must_use]
 pub fn is_hands_off(metadata: &Json) -> bool {
-    let says = |map: &str, name: &str, word| metadata[map][name].as_str().is_some_and(|value| is(value, word));
-    let flux = |map| says(map, FLUX_RECONCILE, "disabled") || says(map, FLUX_APPLY, "Ignore");
-    says("annotations", RECONCILE, "disabled") || flux("annotations") || flux("labels")
+    let has_value =
+        |map: &str, name: &str, expected| metadata[map][name].as_str().is_some_and(|value| is(value, expected));
+    let flux = |map| has_value(map, FLUX_RECONCILE, "disabled") || has_value(map, FLUX_APPLY, "Ignore");
+    has_value("annotations", RECONCILE, "disabled") || flux("annotations") || flux("labels")
 }
 
-/// Whether objects of a kind are made anew where a field can't be changed, without being asked: nothing is lost with
-/// them that their manifest does not bring back.
+/// Whether a kind is recreated by default when an immutable field changes. The manifest fully restores these kinds.
 #[must_use]
 pub fn is_replaced_by_itself(kind: &GroupKind) -> bool {
     kind.is("batch", "Job")
@@ -198,8 +198,8 @@ pub fn is_replaced_by_itself(kind: &GroupKind) -> bool {
         || kind.is("rbac.authorization.k8s.io", "ClusterRoleBinding")
 }
 
-fn is(value: &str, word: &str) -> bool {
-    value.trim().eq_ignore_ascii_case(word)
+fn is(value: &str, expected: &str) -> bool {
+    value.trim().eq_ignore_ascii_case(expected)
 }
 
 #[cfg(test)]
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn words_of_others_are_read_as_the_same() {
+    fn honours_annotations_of_other_tools() {
         let prune = |name, value| Wishes::read(&with(&[(name, value)])).unwrap().prune;
         assert_eq!(prune(PRUNE, "keep"), Prune::Keep);
         assert_eq!(prune(PRUNE, "confirm"), Prune::Confirm);
@@ -239,32 +239,32 @@ mod tests {
     }
 
     #[test]
-    fn own_words_win_and_must_be_known() {
+    fn own_annotations_take_precedence_and_are_validated() {
         let both = with(&[(HELM_POLICY, "keep"), (PRUNE, "confirm")]);
         assert_eq!(Wishes::read(&both).unwrap().prune, Prune::Confirm);
         for name in [PRUNE, APPLY, REPLACE, HOOK_DELETE] {
             let bad = Wishes::read(&with(&[(name, "perhaps")])).unwrap_err();
             assert!(bad.to_string().contains(name), "{bad}");
         }
-        // Live, what can't be read is not the author's doing.
+        // An invalid value on a live object is not the author's error, so it is ignored.
         let live = with(&[(PRUNE, "perhaps"), (HELM_POLICY, "keep")]);
         assert_eq!(Wishes::read_live(&live).prune, Prune::Keep);
     }
 
     #[test]
-    fn hooks_go_as_they_ask() {
-        let goes = |value| {
-            let wishes = Wishes::read(&with(&[(HOOK_DELETE, value)])).unwrap();
-            (wishes.delete_succeeded, wishes.delete_failed)
+    fn parses_hook_delete_policy() {
+        let deletes = |value| {
+            let policy = Wishes::read(&with(&[(HOOK_DELETE, value)])).unwrap();
+            (policy.delete_succeeded, policy.delete_failed)
         };
-        assert_eq!(goes("succeeded"), (true, false));
-        assert_eq!(goes("failed"), (false, true));
-        assert_eq!(goes("succeeded, failed"), (true, true));
+        assert_eq!(deletes("succeeded"), (true, false));
+        assert_eq!(deletes("failed"), (false, true));
+        assert_eq!(deletes("succeeded, failed"), (true, true));
         assert!(Wishes::read(&with(&[(HOOK_DELETE, "succeeded,")])).is_err());
     }
 
     #[test]
-    fn what_holds_data_is_never_replaced() {
+    fn never_replaces_protected_kinds() {
         let recreate = Wishes { replace: Some(Replace::Recreate), ..Wishes::default() };
         let kind = |api, kind| GroupKind::of(api, kind);
         assert_eq!(recreate.replacing(&kind("v1", "PersistentVolumeClaim")), Replace::Never);
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn hands_off_is_asked_for_on_the_live_object() {
+    fn live_annotation_disables_reconciliation() {
         assert!(is_hands_off(&with(&[(RECONCILE, "disabled")])["metadata"]));
         assert!(is_hands_off(&with(&[(FLUX_RECONCILE, "disabled")])["metadata"]));
         assert!(!is_hands_off(&with(&[(FLUX_RECONCILE, "enabled")])["metadata"]));

@@ -13,9 +13,7 @@ pub const SYNC_WAVE_ANNOTATION: &str = "argocd.argoproj.io/sync-wave";
 /// The major steps of an apply, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Class {
-    /// Namespaces.
     Namespaces,
-    /// Custom resource definitions.
     Definitions,
     /// Ordinary objects, and the hooks that run before them.
     Main,
@@ -28,7 +26,6 @@ pub enum Class {
 /// An object's sort key. Objects with equal keys are applied concurrently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
-    /// The major step.
     pub class: Class,
     /// The order annotation, or 0 in classes that ignore it.
     pub order: i32,

@@ -1,4 +1,4 @@
-//! What a cluster must run now, and the fence that keeps time from running backwards.
+//! Assignments, which define what a cluster must run, and the fence that protects them from stale hubs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,52 +6,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Digest, GroupKind, Variables};
 
-/// The fence of everything that a hub says to a cluster. One fence means one content for ever.
+/// Orders the updates that a hub sends to a cluster. A given fence always identifies the same content.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fence {
-    /// Which hub: 32 hexadecimal digits.
+    /// 32 hexadecimal digits.
     pub hub_id: String,
-    /// Rises only when a hub is restored or recovered by force.
+    /// Increases only when a hub is restored or force-recovered.
     pub epoch: u64,
-    /// Rises when the cluster behind a name is replaced.
+    /// Increases when the cluster registered under a name is replaced.
     pub incarnation: u64,
-    /// Rises by one with each change of the cluster's assignments.
+    /// Increases by one with each change to the cluster's assignments.
     pub generation: u64,
 }
 
-/// Why a spoke refuses what a hub says.
+/// The reason a spoke rejects an update from a hub.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FenceError {
-    /// Another hub.
-    #[error("hub {theirs} is not the hub {ours} that this cluster belongs to")]
-    OtherHub {
-        /// The hub of the ledger.
-        ours: String,
-        /// The hub that spoke.
-        theirs: String,
-    },
-    /// A state that this cluster has left behind.
-    #[error("{what} {theirs} is older than {ours}, which this cluster holds already")]
+    #[error("update is from hub {theirs}, but this cluster belongs to hub {ours}")]
+    OtherHub { ours: String, theirs: String },
+    #[error("stale update: {what} {theirs} is older than this cluster's current {what} {ours}")]
     Older {
         /// `epoch`, `incarnation` or `generation`.
         what: &'static str,
-        /// What the ledger holds.
         ours: u64,
-        /// What the hub said.
         theirs: u64,
     },
-    /// The same fence with other content.
-    #[error("generation {0} came with other content than this cluster holds under it")]
+    #[error("generation {0} differs from the content that this cluster already stored for that generation")]
     OtherContent(u64),
 }
 
 impl Fence {
-    /// Whether a spoke at this fence may take `next`; `same_content` says whether what comes
-    /// with `next` equals what is held.
-    ///
-    /// # Errors
-    /// `next` belongs to another hub, is older, or carries other content under the same number.
+    /// Checks that a spoke at this fence may accept `next`. `same_content` is true if the content sent with `next`
+    /// equals the stored content.
     pub fn admits(&self, next: &Self, same_content: bool) -> Result<(), FenceError> {
         if self.hub_id.is_empty() {
             return Ok(());
@@ -76,31 +63,30 @@ impl Fence {
     }
 }
 
-/// What an assignment may remove from its cluster, compared with what ran there before.
+/// The deletions that an assignment allows, relative to the previous assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Permit {
-    /// Objects that may go.
+    /// Number of objects that may be deleted.
     #[serde(default)]
     pub deletions: u64,
-    /// Protected kinds of which objects may go.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub protected: BTreeSet<GroupKind>,
-    /// Whether objects may go that ask for somebody's word first.
+    /// Whether objects annotated `drover.dev/prune: confirm` may be deleted.
     #[serde(default, skip_serializing_if = "is_not")]
     pub confirmed: bool,
-    /// Of a bundle that goes: its objects stay, owned by nobody.
+    /// On bundle removal, leave the objects in the cluster without an owner.
     #[serde(default, skip_serializing_if = "is_not")]
     pub orphan: bool,
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde asks for a reference")]
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn is_not(flag: &bool) -> bool {
     !*flag
 }
 
 impl Permit {
-    /// Both permits together.
+    /// Combines two permits, adding up their deletion counts.
     #[must_use]
     pub fn and(&self, other: &Self) -> Self {
         Self {
@@ -112,21 +98,18 @@ impl Permit {
     }
 }
 
-/// Kinds whose deletion takes data or other objects along: each needs its own word in a permit.
+/// Whether deleting an object of this kind also deletes data or other objects. A permit must list each such kind.
 #[must_use]
 pub fn is_protected(kind: &GroupKind) -> bool {
     kind.is_shared() || kind.is("", "PersistentVolumeClaim")
 }
 
-/// Versions of the rules that an assignment was made for.
+/// The rule versions that an assignment requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RuleVersions {
-    /// How variables are bound.
     pub binding: u32,
-    /// In which order objects are applied and removed.
     pub ordering: u32,
-    /// How health is read from objects.
     pub health: u32,
 }
 
@@ -135,48 +118,42 @@ pub struct RuleVersions {
 pub const RULES: RuleVersions = RuleVersions { binding: 1, ordering: 1, health: 1 };
 
 impl RuleVersions {
-    /// Whether a spoke with these rules can carry out an assignment made for `wanted`.
+    /// Whether a spoke with these versions can run an assignment that requires `required`.
     #[must_use]
-    pub fn knows(&self, wanted: &Self) -> bool {
-        self.binding >= wanted.binding && self.ordering >= wanted.ordering && self.health >= wanted.health
+    pub fn knows(&self, required: &Self) -> bool {
+        self.binding >= required.binding && self.ordering >= required.ordering && self.health >= required.health
     }
 }
 
-/// For one cluster and bundle: what it must run now.
+/// The desired state of one bundle in one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Assignment {
-    /// The variant's digest.
     pub variant: Digest,
-    /// The cluster's variables for the bundle.
     pub variables: Variables,
-    /// What may be removed on the way there.
     pub permit: Permit,
-    /// The rules it was made for.
     pub rules: RuleVersions,
 }
 
 impl Assignment {
-    /// The digest of the assignment: two assignments are the same content when it is equal.
+    /// Two assignments have the same content exactly when their digests are equal.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        // Writing plain maps to memory has no way to fail.
+        // Serializing plain maps to memory cannot fail.
         Digest::of(&serde_json::to_vec(self).unwrap_or_default())
     }
 }
 
-/// What a cluster holds: an assignment or, on its way out, a removal, for each bundle.
+/// A cluster's instruction for one bundle: run it or remove it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Entry {
-    /// Run this.
     Run(Assignment),
-    /// Remove the bundle, within the permit. Kept until the spoke has said that it is gone.
+    /// Remove the bundle within the permit. The entry is kept until the spoke reports the removal as complete.
     Remove(Permit),
 }
 
 impl Entry {
-    /// The digest of the entry.
     #[must_use]
     pub fn digest(&self) -> Digest {
         match self {
@@ -186,8 +163,7 @@ impl Entry {
     }
 }
 
-/// One digest over everything that a cluster holds: bundle names in order, each with the digest of
-/// its entry.
+/// The root digest of a cluster's entries: each bundle name, in order, followed by the digest of its entry.
 #[must_use]
 pub fn root(entries: &BTreeMap<String, Digest>) -> Digest {
     Digest::of_parts(entries.iter().flat_map(|(name, digest)| [name.as_bytes(), &digest.0[..]]))
@@ -202,19 +178,19 @@ mod tests {
     }
 
     #[test]
-    fn a_fence_only_rises() {
-        let held = fence(1, 1, 7);
-        assert_eq!(held.admits(&fence(1, 1, 8), false), Ok(()));
-        assert_eq!(held.admits(&fence(2, 1, 1), false), Ok(()));
-        assert_eq!(held.admits(&fence(1, 2, 1), false), Ok(()));
-        assert_eq!(held.admits(&fence(1, 1, 7), true), Ok(()));
-        assert_eq!(held.admits(&fence(1, 1, 7), false), Err(FenceError::OtherContent(7)));
-        assert!(matches!(held.admits(&fence(1, 1, 6), false), Err(FenceError::Older { what: "generation", .. })));
-        assert!(matches!(held.admits(&fence(0, 2, 9), false), Err(FenceError::Older { what: "epoch", .. })));
+    fn fence_only_advances() {
+        let current = fence(1, 1, 7);
+        assert_eq!(current.admits(&fence(1, 1, 8), false), Ok(()));
+        assert_eq!(current.admits(&fence(2, 1, 1), false), Ok(()));
+        assert_eq!(current.admits(&fence(1, 2, 1), false), Ok(()));
+        assert_eq!(current.admits(&fence(1, 1, 7), true), Ok(()));
+        assert_eq!(current.admits(&fence(1, 1, 7), false), Err(FenceError::OtherContent(7)));
+        assert!(matches!(current.admits(&fence(1, 1, 6), false), Err(FenceError::Older { what: "generation", .. })));
+        assert!(matches!(current.admits(&fence(0, 2, 9), false), Err(FenceError::Older { what: "epoch", .. })));
     }
 
     #[test]
-    fn another_hub_is_refused() {
+    fn rejects_another_hub() {
         let next = Fence { hub_id: "x".into(), ..fence(9, 9, 9) };
         assert!(matches!(fence(1, 1, 1).admits(&next, false), Err(FenceError::OtherHub { .. })));
         assert_eq!(Fence::default().admits(&next, false), Ok(()));

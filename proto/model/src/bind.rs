@@ -1,9 +1,9 @@
-//! Binding variables into objects, at the spoke, after parsing: a value can never become syntax.
+//! Substitutes (binds) variables into objects. The spoke binds after parsing, so a value can never become syntax.
+//! The hub validates bundles with this same code.
 //!
-//! `${name}` gives text. `${name|int}`, `${name|bool}` and `${name|json}`, alone in a scalar, give
-//! that type. Only names that the bundle lists are bound, and `cluster.name` and
-//! `cluster.labels.x` where it lists `cluster`; every other `${…}` stays as it is, byte for byte.
-//! Bound text is not scanned again.
+//! `${name}` produces text. `${name|int}`, `${name|bool}` and `${name|json}` produce that type and must be the whole scalar.
+//! Only the names that the bundle lists are bound; listing `cluster` enables `cluster.name` and `cluster.labels.x`.
+//! Every other `${…}` is left unchanged, byte for byte. Substituted text is not scanned again.
 //!
 //! With Flux's syntax, `${name:=default}` gives the default for an empty or unlisted name, and `$${` gives `${`.
 //!
@@ -28,15 +28,14 @@ pub use scan::{CLUSTER, Form, check_name};
 use scan::{Site, sites};
 pub use stamp::{STAMP_ANNOTATION, stamp};
 
-/// Annotation by which an object asks to be left alone, with the value `disabled`.
+/// With the value `disabled`, excludes an object from binding.
 pub const BIND_ANNOTATION: &str = "drover.dev/bind";
 
 /// One use of a variable in an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Use {
-    /// The name, as the table of variables has it: `storeId`, `cluster.name`, `cluster.labels.x`.
+    /// The key in the variable table: `storeId`, `cluster.name`, `cluster.labels.x`.
     pub name: String,
-    /// The type that it must give.
     pub form: Form,
     /// Whether it is part of the object's name or namespace.
     pub identity: bool,
@@ -46,7 +45,7 @@ pub struct Use {
     pub has_default: bool,
 }
 
-/// Why an object cannot be bound. Names the object and the field, never a value.
+/// A binding failure. Identifies the object and the field, and never includes a value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{object}: {pointer}: {problem}")]
 pub struct BindError {
@@ -54,95 +53,72 @@ pub struct BindError {
     pub object: String,
     /// JSON pointer to the scalar.
     pub pointer: String,
-    /// What is wrong there.
     pub problem: Problem,
 }
 
-/// What is wrong with one use of a variable.
+/// The cause of a [`BindError`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
-    /// The table has no such name.
-    #[error("variable {0} has no value for this cluster; give it one, or a default in the bundle")]
+    #[error("variable {0} has no value for this cluster; set it for the cluster or add a default to the bundle")]
     Missing(String),
-    /// The value does not give the type.
     #[error("variable {name} {bad}")]
-    BadValue {
-        /// The variable.
-        name: String,
-        /// In which way.
-        bad: BadValue,
-    },
-    /// A typed form with other text around it.
-    #[error("${{{name}|{form}}} must stand alone in its scalar; use ${{{name}}} to make it part of a text")]
-    NotAlone {
-        /// The variable.
-        name: String,
-        /// The form.
-        form: Form,
-    },
-    /// A variable that may not shape names, in a name.
+    BadValue { name: String, bad: BadValue },
+    #[error("${{{name}|{form}}} must be the whole value; use ${{{name}}} to embed it in a string")]
+    NotAlone { name: String, form: Form },
     #[error(
-        "names and namespaces are bound only with cluster.name and variables marked \
-         `identity: true`, which {0} is not"
+        "variable {0} cannot be used in a name or namespace; only cluster.name and variables marked \
+             `identity: true` can"
     )]
     NotIdentity(String),
-    /// A typed form in a name.
-    #[error("names and namespaces are text: write ${{{0}}}")]
+    #[error("names and namespaces must be strings; use ${{{0}}} without a type")]
     TypedIdentity(String),
-    /// A reference in `data` of a Secret that is not encoded.
-    #[error("is not base64; put the text under stringData, or encode it")]
+    /// An unencoded reference in the `data` of a Secret.
+    #[error("is not valid base64; move the value to stringData, or encode it")]
     NotBase64,
 }
 
-/// Why a value does not give a type. Never holds the value.
+/// A value that cannot be converted to the requested type. Never contains the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("is no {form}: {wanted}")]
+#[error("is not a valid {form}: {wanted}")]
 pub struct BadValue {
-    /// The type.
     pub form: Form,
-    /// What would do.
+    /// Describes the valid values.
     pub wanted: &'static str,
 }
 
-/// Whether a value gives what a form asks for.
-///
-/// # Errors
-/// It does not; says what would.
+/// Checks that a value can be converted to the type of `form`.
 pub fn check_value(form: Form, value: &Value) -> Result<(), BadValue> {
     typed(form, value).map(|_| ())
 }
 
 fn typed(form: Form, value: &Value) -> Result<Json, BadValue> {
     let text = value.text();
-    let (given, wanted) = match form {
+    let (converted, expected) = match form {
         Form::Text => return Ok(Json::from(text)),
-        // One spelling for one number: `0644` and `+1` mean different things to different readers.
+        // Accept only the canonical spelling: parsers disagree about `0644` and `+1`.
         Form::Int => {
             let signed = text.parse::<i64>().ok().map(Json::from);
             let number = signed.or_else(|| text.parse::<u64>().ok().map(Json::from));
             let plain = number.filter(|number| {
-                let spelled = number.to_string();
-                spelled == text
+                let canonical = number.to_string();
+                canonical == text
             });
-            (plain, "it must be a whole decimal number within 64 bits, without leading zeros or +")
+            (plain, "expected a 64-bit decimal integer without leading zeros or +")
         }
         Form::Bool => {
-            let given = match text {
+            let converted = match text {
                 "true" => Some(Json::Bool(true)),
                 "false" => Some(Json::Bool(false)),
                 _ => None,
             };
-            (given, "it must be true or false")
+            (converted, "expected true or false")
         }
-        Form::Json => (serde_json::from_str(text).ok(), "it must be one JSON value"),
+        Form::Json => (serde_json::from_str(text).ok(), "expected a single JSON value"),
     };
-    given.ok_or(BadValue { form, wanted })
+    converted.ok_or(BadValue { form, wanted: expected })
 }
 
 /// Binds variables into a manifest.
-///
-/// # Errors
-/// A variable is missing, does not give the type that is asked for, or stands where it may not.
 pub fn bind(manifest: &Json, variables: &Variables, binds: &BTreeMap<String, Binds>) -> Result<Json, BindError> {
     let mut bound = manifest.clone();
     for site in sites_of(manifest, binds)? {
@@ -154,10 +130,7 @@ pub fn bind(manifest: &Json, variables: &Variables, binds: &BTreeMap<String, Bin
     Ok(bound)
 }
 
-/// Every use of a variable in a manifest.
-///
-/// # Errors
-/// One of them stands where it may not.
+/// Lists every use of a variable in a manifest. Fails if a variable is used where it is not allowed.
 pub fn uses(manifest: &Json, binds: &BTreeMap<String, Binds>) -> Result<BTreeSet<Use>, BindError> {
     let mut found = BTreeSet::new();
     for site in sites_of(manifest, binds)? {
@@ -209,7 +182,7 @@ fn error(manifest: &Json, pointer: &str, problem: Problem) -> BindError {
     BindError { object, pointer: pointer.to_owned(), problem }
 }
 
-// What a scalar becomes.
+// The scalar's value after binding.
 fn replacement(site: &Site, variables: &Variables) -> Result<Json, Problem> {
     let mut out = Vec::with_capacity(site.text.len());
     let mut from = 0;
@@ -225,9 +198,9 @@ fn replacement(site: &Site, variables: &Variables) -> Result<Json, Problem> {
             continue;
         }
         let value = value.ok_or_else(|| Problem::Missing(name.clone()))?;
-        let given = typed(reference.form, value).map_err(|bad| Problem::BadValue { name: name.clone(), bad })?;
+        let converted = typed(reference.form, value).map_err(|bad| Problem::BadValue { name: name.clone(), bad })?;
         if reference.form != Form::Text && !site.encoded {
-            return Ok(given);
+            return Ok(converted);
         }
         out.extend_from_slice(&site.text[from..reference.range.start]);
         out.extend_from_slice(value.text().as_bytes());
@@ -237,6 +210,6 @@ fn replacement(site: &Site, variables: &Variables) -> Result<Json, Problem> {
     if site.encoded {
         return Ok(STANDARD.encode(out).into());
     }
-    // References are cut out at ASCII characters, so what was text stays text.
+    // References start and end at ASCII characters, so valid UTF-8 stays valid.
     Ok(String::from_utf8_lossy(&out).into_owned().into())
 }

@@ -1,6 +1,7 @@
-//! What a hub sends a spoke to take it from what it holds to what is assigned, and its answers.
+//! The messages of the sync protocol, in which a hub sends assignment changes and a spoke acknowledges them and reports
+//! status.
 //!
-//! These are the domain's words; `proto/wire` turns them into messages and chunks.
+//! These are the domain types; `proto/wire` converts them to protobuf messages and chunks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,36 +13,35 @@ use crate::report::Report;
 use crate::suspend::Suspensions;
 use crate::{Digest, Identity, RuleVersions};
 
-/// The version of [`Recount`] that this build tells.
+/// The version of [`Recount`] that this build sends.
 pub const RECOUNTS: u32 = 1;
 
-/// What a spoke says first on a stream.
+/// A spoke's first message on a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// What the spoke holds.
+    /// The fence stored in the spoke's ledger.
     pub fence: Fence,
-    /// The hub's own MAC over that fence, as it was given; empty before the first.
+    /// The hub's MAC over that fence, as received; empty before the first delta.
     pub fence_mac: Vec<u8>,
-    /// Digest over what the spoke holds, `assign::root`.
+    /// Digest of the spoke's entries; see `assign::root`.
     pub root: Digest,
-    /// Digest over the spoke's whole level of reports, [`level`].
+    /// Digest of the spoke's current reports; see [`reports_digest`].
     pub level: Digest,
-    /// The last session token; empty before the first.
+    /// The token of the previous session; empty on the first connection.
     pub session_token: Vec<u8>,
     /// uid of the namespace `kube-system`.
     pub cluster_uid: String,
-    /// The rules that this spoke knows.
+    /// The rule versions that the spoke supports.
     pub rules: RuleVersions,
-    /// Version of the spoke, for people.
+    /// The spoke's release version, for display.
     pub version: String,
-    /// Version of the asks that it answers, [`crate::live_diff::VERSION`]; 0 from a spoke that knows none.
+    /// The supported [`crate::live_diff::VERSION`], or 0 if the spoke does not support live diffs.
     pub asks: u32,
-    /// Version of the suspensions that it heeds, [`crate::suspend::VERSION`]; 0 from a spoke that heeds none of the
-    /// hub's.
+    /// The supported [`crate::suspend::VERSION`], or 0 if the spoke ignores the hub's suspensions.
     pub suspends: u32,
-    /// Whether it holds suspensions of the hub's: where there are none any more, it must be told.
+    /// Whether the spoke has stored suspensions from the hub. If so, the hub must send its list even when it is empty.
     pub suspended: bool,
-    /// Version of the recounts that it gives, [`RECOUNTS`]; 0 from a spoke that gives none.
+    /// The supported [`RECOUNT_VERSION`], or 0 if the spoke cannot send recounts.
     pub recounts: u32,
     /// The newest [`APPLY_RULES`](crate::variant::APPLY_RULES) that it supports; 0 from a spoke that predates this field.
     pub apply_rules: u32,
@@ -50,61 +50,60 @@ pub struct Hello {
 /// From the hub to a spoke.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ToSpoke {
-    /// First answer to a Hello.
+    /// The response to a Hello.
     Welcome {
         /// Token of this session, to present at the next Hello.
         session_token: Vec<u8>,
-        /// Whether the hub wants to know which entries the spoke holds (its root is unknown).
+        /// The hub does not recognize the spoke's root and needs its list of entries.
         want_holding: bool,
-        /// Whether the hub wants all reports (its level is unknown).
+        /// The hub does not recognize the spoke's reports digest and needs all reports.
         want_reports: bool,
-        /// Whether the hub lost what it told this spoke, and wants a [`Recount`] of each bundle before the entries.
+        /// The hub lost state and needs a [`Recount`] of each bundle before the list of entries.
         want_recount: bool,
-        /// Where the replicas of the hub are; empty: as before.
+        /// Addresses of the hub's replicas; empty if unchanged.
         addresses: Vec<String>,
     },
-    /// A change of assignments; parts follow, and it takes effect at its end.
+    /// A change of assignments. Variants and bodies follow, and the change takes effect once all have arrived.
     Delta(Delta),
-    /// A list of objects: whole, or as the difference to one that the spoke holds.
+    /// A variant, in full or as a difference from one that the spoke already has.
     Variant(VariantPart),
     /// The bytes of one object.
     Body(BodyPart),
-    /// Certificates for a renewal that the spoke asked for, PEM, leaf first.
+    /// The renewed certificate chain in PEM, leaf first.
     Certificate(Vec<u8>),
-    /// The session is over.
+    /// The hub is ending the session.
     Refused(Refusal),
-    /// How a bundle is live against what is bound; answered by [`ToHub::Answer`].
+    /// Requests a live diff of a bundle. The spoke replies with [`ToHub::LiveDiffResponse`].
     Ask {
-        /// Names the answer.
+        /// Echoed in the response.
         id: u64,
         /// Full name of the bundle.
         bundle: String,
     },
-    /// All that the hub has suspended in the cluster, in place of what it said before.
+    /// All of the hub's suspensions for this cluster. Replaces the previous list.
     Suspensions(Suspensions),
 }
 
-/// The head of a change: what a cluster must hold afterwards.
+/// The header of an assignment change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delta {
     /// The fence after the change.
     pub fence: Fence,
     /// The hub's MAC over that fence.
     pub fence_mac: Vec<u8>,
-    /// The root that it applies to; the spoke nacks another one.
+    /// The root before the change. The spoke sends a Nack if its own root differs.
     pub base: Digest,
-    /// The root afterwards.
+    /// The root after the change.
     pub root: Digest,
     /// Entries that are new or changed, by full bundle name.
     pub set: BTreeMap<String, Entry>,
-    /// Bundles that are no longer known: removed, and the spoke has said so.
+    /// Bundles to drop from the ledger, because the spoke has reported their removal as complete.
     pub forget: Vec<String>,
 }
 
 /// A variant on the wire.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VariantPart {
-    /// The variant's digest.
     pub digest: Digest,
     /// The variant against which `bytes` were compressed, if any.
     pub base: Option<Digest>,
@@ -115,7 +114,6 @@ pub struct VariantPart {
 /// An object's body on the wire.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BodyPart {
-    /// The body's digest.
     pub digest: Digest,
     /// The body against which `bytes` were compressed, if any.
     pub base: Option<Digest>,
@@ -123,46 +121,45 @@ pub struct BodyPart {
     pub bytes: Arc<[u8]>,
 }
 
-/// Why a hub ends a session.
+/// The reason a hub ends a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The certificate was revoked.
     Revoked,
-    /// Two spokes use one identity.
     DuplicateIdentity,
-    /// Another cluster answers under this name.
+    /// The name is registered to a different Kubernetes cluster.
     OtherCluster,
-    /// A newer stream of the same spoke took over.
+    /// A newer stream from the same spoke replaced this one.
     Displaced,
-    /// The spoke does not know the rules that its assignments were made for.
+    /// The spoke does not support the rule versions that its assignments require.
     TooOld,
-    /// The cluster was removed from the fleet.
     Removed,
-    /// The hub is busy or going away: come back.
+    /// The hub is busy or shutting down; reconnect.
     Retry,
-    /// The spoke belongs to another hub, or presented a fence that this hub never gave.
+    /// The spoke belongs to another hub, or presented a fence that this hub never issued.
     ForeignFence,
 }
 
 impl Refusal {
-    /// The reason, and what to do about it.
+    /// The cause and the next step, for operators.
     #[must_use]
     pub fn message(self) -> &'static str {
         match self {
             Self::Revoked => "the certificate was revoked; join again with a new token",
-            Self::DuplicateIdentity => "duplicate identity: two spokes use this name; run `drover cluster replace`",
-            Self::OtherCluster => {
-                "reinstalled or cloned: another cluster answers under this name; \
-                 run `drover cluster replace`"
+            Self::DuplicateIdentity => {
+                "duplicate identity: two spokes use this cluster name; run `drover cluster replace`"
             }
-            Self::Displaced => "a newer stream of this spoke took over",
-            Self::TooOld => "spoke too old for what is assigned to it; upgrade the spoke",
+            Self::OtherCluster => {
+                "cluster was reinstalled or cloned: this name is registered to another cluster; run `drover \
+                     cluster replace`"
+            }
+            Self::Displaced => "a newer connection from this spoke replaced this one",
+            Self::TooOld => "spoke too old for its assignments; upgrade the spoke",
             Self::Removed => "the cluster was removed from the fleet",
-            Self::Retry => "the hub is busy; trying again",
+            Self::Retry => "the hub is busy; retrying",
             Self::ForeignFence => {
-                "the cluster holds what another hub gave it: go on with that hub (`drover up`: with its --dir), let \
-                 the cluster leave it with `drover cluster remove`, or remove its objects and the Secrets of \
-                 drover-system first"
+                "the cluster is managed by another hub; keep using that hub (for `drover up`, pass its \
+                     --dir), remove the cluster from it with `drover cluster remove`, or first delete the \
+                     deployed objects and the Secrets in drover-system"
             }
         }
     }
@@ -171,65 +168,55 @@ impl Refusal {
 /// From a spoke to the hub.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ToHub {
-    /// First message of a stream.
     Hello(Hello),
-    /// The entries that the spoke holds, and the digest of each.
+    /// The entries in the spoke's ledger, by bundle.
     Holding(BTreeMap<String, HeldEntry>),
-    /// All that the spoke holds of one bundle.
     Recount(Recount),
-    /// What the spoke lacks to finish the delta under way.
+    /// The variants and bodies that the spoke still needs to complete the current delta.
     Need {
-        /// Variants.
         variants: Vec<Digest>,
-        /// Bodies.
         bodies: Vec<Digest>,
     },
-    /// The ledger holds this fence and root durably.
+    /// The ledger has durably stored this generation and root.
     Ack {
-        /// The generation.
         generation: u64,
-        /// The root.
         root: Digest,
     },
-    /// The delta was refused; the spoke keeps what it had.
+    /// The spoke rejected the delta and keeps its previous assignments.
     Nack {
-        /// The generation that was refused.
         generation: u64,
-        /// Why.
         message: String,
     },
-    /// News of one bundle; newest wins.
+    /// The status of one bundle. Supersedes earlier reports.
     Report(Report),
     /// A certificate signing request, PEM, for a renewal.
     Renew(Vec<u8>),
-    /// The answer to an ask.
     Answer(Answer),
 }
 
-/// One entry that a spoke holds.
+/// A summary of one ledger entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeldEntry {
     /// `Entry::digest`.
     pub digest: Digest,
-    /// The variant that the spoke holds for the bundle, if any: the base for differences.
+    /// The bundle's current variant, if any. The hub uses it as the compression base.
     pub variant: Option<Digest>,
 }
 
-/// All that a spoke holds of one bundle, for a hub that came back from a state in which it had not said so.
+/// A spoke's full record of one bundle, sent to a hub that was restored from an older state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recount {
     /// Full name of the bundle.
     pub bundle: String,
-    /// The entry, as it was given.
+    /// The entry, as received.
     pub entry: Entry,
-    /// What the bundle has in the cluster or is about to make there, and what becomes of each object that is named no
-    /// more.
+    /// The objects that the bundle owns or is about to create, each with its prune policy.
     pub objects: BTreeMap<Identity, Prune>,
-    /// Whether all of them stay when the bundle goes.
+    /// Whether all objects are kept when the bundle is removed.
     pub orphans: bool,
 }
 
-/// Digest over the whole level of a spoke's reports, by bundle.
+/// Digest of all of a spoke's current reports, ordered by bundle.
 #[must_use]
 pub fn level<'a>(reports: impl IntoIterator<Item = &'a Report>) -> Digest {
     let by_name: BTreeMap<&str, Digest> =

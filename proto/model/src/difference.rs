@@ -1,4 +1,4 @@
-//! How two manifests of one object differ, field by field, for people.
+//! Compares two manifests of one object field by field, for display.
 
 use std::collections::BTreeSet;
 
@@ -7,16 +7,15 @@ use serde_json::Value as Json;
 /// One field that differs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
-    /// Where it stands: keys with a slash before each; entries of lists by `[name]` where all have
-    /// one, else by `[0]`.
+    /// Keys, each preceded by a slash. List items appear as `[name]` if all have unique names, otherwise as `[0]`.
     pub path: String,
-    /// What it was; `None` where it was not there.
+    /// `None` if the field was added.
     pub before: Option<Json>,
-    /// What it is; `None` where it is not there.
+    /// `None` if the field was removed.
     pub after: Option<Json>,
 }
 
-/// What stands where a value is secret.
+/// Replaces a secret value.
 pub const MASK: &str = "***";
 
 /// The fields in which two manifests differ, in the order of the document.
@@ -27,15 +26,15 @@ pub fn fields(before: &Json, after: &Json) -> Vec<Field> {
     out
 }
 
-/// Whether the value of a Secret's field can be told: of the few that are known to hold nothing secret. A misspelled
-/// `stringdata` is none, and an annotation may hold a whole manifest, as those of `kubectl apply` do.
+/// Whether a field of a Secret may be displayed. This is an allowlist, because a misspelled `stringdata` is still
+/// secret and an annotation can contain the whole manifest, as with `kubectl apply`.
 #[must_use]
 pub fn is_told(path: &str) -> bool {
-    let told = ["/metadata/labels", "/metadata/name", "/metadata/namespace", "/type", "/immutable"];
-    told.iter().any(|start| path.strip_prefix(start).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
+    let public = ["/metadata/labels", "/metadata/name", "/metadata/namespace", "/type", "/immutable"];
+    public.iter().any(|start| path.strip_prefix(start).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
 }
 
-/// Hides what the fields of a Secret hold: that something differs is left, and nothing else.
+/// Masks the values of a Secret's fields, leaving only the paths that differ.
 #[must_use]
 pub fn masked(fields: Vec<Field>) -> Vec<Field> {
     let mask = |field: Field| {
@@ -58,7 +57,7 @@ fn walk(path: &str, before: Option<&Json>, after: Option<&Json>, out: &mut Vec<F
             }
         }
         (Some(Json::Array(old)), Some(Json::Array(new))) if named(old) && named(new) => {
-            let find = |list: &'_ [Json], name: &str| list.iter().find(|one| name_of(one) == Some(name)).cloned();
+            let find = |list: &'_ [Json], name: &str| list.iter().find(|item| name_of(item) == Some(name)).cloned();
             let names: Vec<&str> = old.iter().chain(new).filter_map(name_of).collect();
             let mut seen = BTreeSet::new();
             let at = out.len();
@@ -66,7 +65,7 @@ fn walk(path: &str, before: Option<&Json>, after: Option<&Json>, out: &mut Vec<F
                 walk(&format!("{path}[{name}]"), find(old, name).as_ref(), find(new, name).as_ref(), out);
             }
             if out.len() == at {
-                // The same entries in another order.
+                // The same items in a different order.
                 out.push(field(path, before, after));
             }
         }
@@ -107,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_with_names_are_found_by_them() {
+    fn matches_list_items_by_name() {
         let before = json!({"spec": {"replicas": 1, "containers": [{"name": "a", "image": "x"}, {"name": "b"}]}});
         let after = json!({"spec": {"containers": [{"name": "c"}, {"name": "a", "image": "y"}], "paused": true}});
         assert_eq!(
@@ -123,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn another_order_is_a_difference() {
+    fn reordering_is_a_difference() {
         let (a, b) = (json!({"name": "a"}), json!({"name": "b"}));
         assert_eq!(paths(&json!({"l": [a, b]}), &json!({"l": [b, a]})), ["/l"]);
         assert_eq!(paths(&json!({"l": [1, 2]}), &json!({"l": [1, 2]})), [] as [&str; 0]);
@@ -132,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_say_only_that_they_differ() {
+    fn masks_secret_values() {
         let before = json!({"data": {"a": "b25l", "b": "eA=="}, "type": "Opaque"});
         let after = json!({"data": {"a": "dHdv"}, "type": "x", "stringdata": {"c": "geheim"}});
         let found = masked(fields(&before, &after));

@@ -1,4 +1,4 @@
-//! SHA-256 digests and canonical JSON: the address of everything that Drover shares.
+//! SHA-256 digests and canonical JSON, used to address shared content.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,13 +10,11 @@ use sha2::{Digest as _, Sha256};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Digest(pub [u8; 32]);
 
-/// A text or byte string that is no digest.
 #[derive(Debug, thiserror::Error)]
 #[error("not a SHA-256 digest: expected 64 hexadecimal digits or 32 bytes")]
 pub struct NotADigest;
 
 impl Digest {
-    /// The digest of some bytes.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
         Self(Sha256::digest(bytes).into())
@@ -40,7 +38,7 @@ impl Digest {
         Self::of(&canonical(value))
     }
 
-    /// The first twelve hexadecimal digits, for people.
+    /// The first twelve hexadecimal digits. Pod template annotations contain this form, so it must not change.
     #[must_use]
     pub fn short(&self) -> String {
         hex::encode(&self.0[..6])
@@ -169,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_do_not_run_together() {
+    fn part_boundaries_affect_the_digest() {
         assert_ne!(Digest::of_parts([&b"ab"[..], b"c"]), Digest::of_parts([&b"a"[..], b"bc"]));
     }
 }

@@ -1,8 +1,7 @@
-//! Checks of health that people write: which objects they are about, and two CEL expressions over
-//! `object`.
+//! User-defined health checks: an object selector and two CEL expressions over `object`.
 //!
-//! The hub compiles the same text with the same code before it sends it, so that a wrong expression
-//! is a defect with file and line.
+//! The hub compiles each expression with the same code as the spoke, so an invalid one is reported as a defect with
+//! file and line.
 
 mod expression;
 mod value;
@@ -14,55 +13,48 @@ pub use expression::{BadExpression, EvaluationError, Expression};
 
 use crate::GroupKind;
 
-/// How the health of some objects is told.
+/// A custom health check for the selected objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HealthCheck {
-    /// What it is called in reasons: `HealthCheck main/databases`, `health check 1`.
+    /// The name used in health messages: `HealthCheck main/databases`, `health check 1`.
     pub title: String,
-    /// API version of the objects, as their manifests write it.
+    /// As written in the objects' manifests.
     pub api_version: String,
-    /// Kind of the objects.
     pub kind: String,
-    /// Names of the objects, with `*` and `?`; none means all.
+    /// Name patterns with `*` and `?`. An empty list matches all names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub names: Vec<String>,
-    /// What must hold of the objects' labels.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub labels: Vec<LabelRule>,
     /// True when the object is Healthy.
     pub healthy: String,
-    /// True when the object is Degraded; asked first.
+    /// True when the object is Degraded. Evaluated first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub degraded: Option<String>,
 }
 
-/// One rule about one label, as in Kubernetes' label selectors.
+/// One requirement of a Kubernetes label selector.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LabelRule {
-    /// Key of the label.
     pub key: String,
-    /// What is asked of it.
     pub is: LabelTest,
 }
 
-/// What is asked of a label.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum LabelTest {
-    /// It is there, with one of these values.
+    /// The label has one of these values.
     In(Vec<String>),
-    /// It is not there, or has none of these values.
+    /// The label is absent or has none of these values.
     NotIn(Vec<String>),
-    /// It is there.
     Exists,
-    /// It is not there.
     DoesNotExist,
 }
 
 impl LabelRule {
-    /// Whether it holds of a label's value; `None`: there is no such label.
+    /// Whether a label value meets the requirement. `None` means that the label is absent.
     #[must_use]
     pub fn holds(&self, label: Option<&str>) -> bool {
         let is_among = |values: &[String]| label.is_some_and(|label| values.iter().any(|value| value == label));
@@ -76,20 +68,20 @@ impl LabelRule {
 }
 
 impl HealthCheck {
-    /// Whether it is about objects of this kind, at whatever version: the hub has looked at the versions of
-    /// manifests, and clusters show objects at any.
+    /// Whether the check applies to this kind. The version is ignored: the hub has already matched it against the
+    /// manifests, and a cluster may serve an object at any version.
     #[must_use]
     pub fn concerns(&self, kind: &GroupKind) -> bool {
         GroupKind::of(&self.api_version, &self.kind) == *kind
     }
 
-    /// Whether it is about this object of a kind, as it is bound or live.
+    /// Whether the check selects a bound or live object.
     #[must_use]
     pub fn selects(&self, kind: &GroupKind, object: &Json) -> bool {
         self.concerns(kind) && self.is_about(object, |_| false)
     }
 
-    /// Whether it may be about what a manifest becomes once variables are bound.
+    /// Whether the check could select a manifest once its variables are bound.
     #[must_use]
     pub fn may_select(&self, unbound: &Json) -> bool {
         let is = |field, text: &str| unbound.get(field).and_then(Json::as_str) == Some(text);
@@ -98,24 +90,25 @@ impl HealthCheck {
             && self.is_about(unbound, |text| text.contains("${"))
     }
 
-    /// `is_open` tells texts that may be any other one day.
-    fn is_about(&self, object: &Json, is_open: impl Fn(&str) -> bool) -> bool {
+    /// `is_unbound` identifies strings that contain a variable and could therefore match anything.
+    fn is_about(&self, object: &Json, is_unbound: impl Fn(&str) -> bool) -> bool {
         let name = object.pointer("/metadata/name").and_then(Json::as_str).unwrap_or_default();
-        let is_named = self.names.is_empty() || is_open(name) || self.names.iter().any(|glob| glob_matches(glob, name));
+        let is_named =
+            self.names.is_empty() || is_unbound(name) || self.names.iter().any(|glob| glob_matches(glob, name));
         is_named
             && self.labels.iter().all(|rule| {
                 let label = crate::object::label(object, &rule.key);
-                rule.holds(label) || label.is_some_and(&is_open)
+                rule.holds(label) || label.is_some_and(&is_unbound)
             })
     }
 }
 
-/// Whether a name is as a pattern with `*` (any text) and `?` (any one character) says.
+/// Matches a name against a pattern with `*` (any text) and `?` (any one character).
 #[must_use]
 pub fn glob_matches(glob: &str, name: &str) -> bool {
     let (glob, name): (Vec<char>, Vec<char>) = (glob.chars().collect(), name.chars().collect());
     let (mut at, mut seen) = (0, 0);
-    // Where the last `*` stands, and how much of the name it has taken.
+    // The position of the last `*`, and the position in the name up to which it has matched.
     let mut star: Option<(usize, usize)> = None;
     while seen < name.len() {
         match glob.get(at) {
@@ -123,7 +116,7 @@ pub fn glob_matches(glob: &str, name: &str) -> bool {
                 star = Some((at, seen));
                 at += 1;
             }
-            Some(one) if *one == '?' || Some(one) == name.get(seen) => {
+            Some(character) if *character == '?' || Some(character) == name.get(seen) => {
                 at += 1;
                 seen += 1;
             }
@@ -135,7 +128,7 @@ pub fn glob_matches(glob: &str, name: &str) -> bool {
             }
         }
     }
-    glob.iter().skip(at).all(|one| *one == '*')
+    glob.iter().skip(at).all(|character| *character == '*')
 }
 
 #[cfg(test)]

@@ -1,15 +1,13 @@
-//! The identity of an object: group, kind, namespace and name, after binding; never the version.
+//! Object identity: group, kind, namespace and name after binding. The API version is not part of it.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// API group and kind; the core group is the empty text.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct GroupKind {
     /// API group without version; empty for the core group.
     pub group: String,
-    /// Kind, as in manifests.
     pub kind: String,
 }
 
@@ -21,14 +19,12 @@ impl GroupKind {
         Self { group: group.into(), kind: kind.into() }
     }
 
-    /// Whether this is the named kind of the named group.
     #[must_use]
     pub fn is(&self, group: &str, kind: &str) -> bool {
         self.group == group && self.kind == kind
     }
 
-    /// Whether several bundles may claim an object of this kind, and only the last to leave may
-    /// delete it: namespaces and CRDs.
+    /// True for Namespaces and CRDs. Several bundles may own these, and only the last owner may delete them.
     #[must_use]
     pub fn is_shared(&self) -> bool {
         self.is("", "Namespace") || self.is("apiextensions.k8s.io", "CustomResourceDefinition")
@@ -41,15 +37,13 @@ impl fmt::Display for GroupKind {
     }
 }
 
-/// Which object: group, kind, namespace (empty for cluster-scoped) and name, after binding.
+/// Identifies an object within a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Identity {
-    /// Group and kind.
     #[serde(flatten)]
     pub kind: GroupKind,
-    /// Namespace; empty for objects of the cluster's scope.
+    /// Empty for cluster-scoped objects.
     pub namespace: String,
-    /// Name.
     pub name: String,
 }
 

@@ -1,5 +1,5 @@
-//! The words that hub and spoke share: digests, names, objects, variables and their binding,
-//! variants, assignments, reports, and every limit of the product.
+//! Types shared by the hub and the spoke: digests, names, objects, variables and their binding, variants, assignments,
+//! reports and limits.
 //!
 //! Plain types and pure functions only: no I/O, no clock, no randomness.
 

@@ -1,4 +1,5 @@
-//! What a hub asks a spoke on demand, through the sync stream, and what it answers.
+//! The live diff behind `drover diff`: the hub requests it over the sync stream, and the spoke compares live and
+//! desired objects.
 
 use std::collections::BTreeMap;
 
@@ -6,76 +7,71 @@ use serde_json::Value as Json;
 
 use crate::{Digest, Identity, difference, limits};
 
-/// Stands for a value that is not told.
+/// Replaces a secret value.
 pub const MASK: &str = "***";
 
-/// Version of the asks that this crate knows, which a spoke names in its Hello: a hub asks only what the spoke can answer.
+/// The live diff version of this build. A spoke announces it in its Hello, and the hub sends only requests that the
+/// spoke supports.
 pub const VERSION: u32 = 1;
 
-/// The answer to one ask.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// The ask that it answers.
+    /// The id of the request.
     pub id: u64,
-    /// What came of it; else why not, for people.
+    /// The diff, or an error message for the operator.
     pub outcome: Result<BundleDiff, String>,
 }
 
-/// One bundle in a cluster: what is live against what is bound.
+/// The differences between a bundle's live and desired objects in one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BundleDiff {
-    /// The generation with which it got its assignment.
+    /// The generation in which the bundle received its assignment.
     pub generation: u64,
-    /// The variant that was compared; `None` where the bundle goes away.
+    /// The variant that was compared; `None` if the bundle is being removed.
     pub variant: Option<Digest>,
-    /// What is not as it should be.
+    /// The objects that differ.
     pub objects: Vec<ObjectDiff>,
-    /// Objects that are as they should be.
+    /// Number of objects that match.
     pub same: u64,
-    /// Objects that were not looked at, since there are too many or time ran out.
+    /// Number of objects that were not compared because of the object or time limit.
     pub unseen: u64,
 }
 
-/// One object that is not as it should be.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectDiff {
-    /// Which.
     pub object: Identity,
-    /// How it differs.
     pub change: Change,
 }
 
-/// How an object differs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It is not there: it would be made.
+    /// The object does not exist and would be created.
     Missing,
-    /// It is no longer wanted: it would go.
+    /// The object is no longer in the bundle and would be pruned.
     Unwanted,
     /// An apply would change these fields.
     Fields {
-        /// Which, in order of their pointers.
+        /// Sorted by pointer.
         fields: Vec<FieldDiff>,
-        /// Fields beyond those.
+        /// Number of further fields that were omitted.
         more: u64,
     },
-    /// It can't be told, and why. Never content of the object.
+    /// The comparison failed for this reason, which never includes object content.
     Unknown(String),
 }
 
-/// One field that differs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldDiff {
     /// JSON pointer.
     pub pointer: String,
-    /// What is live, as JSON, cut at [`limits::ASK_VALUE_BYTES_MAX`]; `None`: nothing.
+    /// The live value as JSON, truncated to [`limits::LIVE_DIFF_VALUE_BYTES_MAX`]; `None` if absent.
     pub live: Option<String>,
-    /// What an apply would make of it; `None`: nothing.
+    /// The value after an apply; `None` if absent.
     pub bound: Option<String>,
 }
 
-/// Fields that an apply would change: `live` is the object as it is, `bound` as it would be. What API servers keep for
-/// themselves is left out, and no value of a Secret is told.
+/// Lists the fields that an apply would change; `bound` is the object as it would be afterwards. Server-managed fields
+/// are ignored and Secret values are masked.
 #[must_use]
 pub fn compare(live: &Json, bound: &Json) -> Change {
     let is = |field: &str, text: &str| bound.get(field).and_then(Json::as_str) == Some(text);
@@ -86,7 +82,7 @@ pub fn compare(live: &Json, bound: &Json) -> Change {
     Change::Fields { fields, more: more as u64 }
 }
 
-/// What API servers write at each request, and who owns which field.
+/// Fields that the API server maintains.
 const KEPT_BY_SERVERS: [&str; 4] =
     ["/metadata/managedFields", "/metadata/resourceVersion", "/metadata/generation", "/status"];
 
@@ -124,14 +120,14 @@ impl Compared {
     }
 
     fn differs(&mut self, pointer: &str, live: Option<&Json>, bound: Option<&Json>) {
-        // A tool's notes in an annotation may hold the whole Secret; where all of its data comes or goes, the names
-        // of its keys go without saying.
-        let say = |value: &Json| match self.is_secret && !difference::is_told(pointer) {
+        // Annotations are masked too, because a tool may store the whole Secret in one. When all of `data` is added or
+        // removed, its key names are masked along with it.
+        let render = |value: &Json| match self.is_secret && !difference::is_told(pointer) {
             true => MASK.to_owned(),
             false => cut_at(value.to_string(), limits::ASK_VALUE_BYTES_MAX),
         };
         let shown = cut_at(pointer.to_owned(), limits::ASK_POINTER_BYTES_MAX);
-        let field = FieldDiff { pointer: shown, live: live.map(say), bound: bound.map(say) };
+        let field = FieldDiff { pointer: shown, live: live.map(render), bound: bound.map(render) };
         self.fields.insert(pointer.to_owned(), field);
     }
 }
@@ -146,7 +142,7 @@ fn cut_at(mut text: String, max: usize) -> String {
 }
 
 impl ObjectDiff {
-    /// About how many bytes it takes on the wire.
+    /// The approximate encoded size.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let Identity { kind, namespace, name } = &self.object;
@@ -154,9 +150,9 @@ impl ObjectDiff {
         let text = |text: &Option<String>| text.as_ref().map_or(0, String::len);
         own + match &self.change {
             Change::Missing | Change::Unwanted => 0,
-            Change::Unknown(why) => why.len(),
+            Change::Unknown(reason) => reason.len(),
             Change::Fields { fields, .. } => {
-                fields.iter().map(|one| one.pointer.len() + text(&one.live) + text(&one.bound) + 32).sum()
+                fields.iter().map(|field| field.pointer.len() + text(&field.live) + text(&field.bound) + 32).sum()
             }
         }
     }
@@ -171,7 +167,7 @@ mod tests {
     fn fields(live: &Json, bound: &Json) -> Vec<(String, Option<String>, Option<String>)> {
         match compare(live, bound) {
             Change::Fields { fields, more: 0 } => {
-                fields.into_iter().map(|one| (one.pointer, one.live, one.bound)).collect()
+                fields.into_iter().map(|field| (field.pointer, field.live, field.bound)).collect()
             }
             other => vec![(format!("{other:?}"), None, None)],
         }
@@ -182,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_apply_would_change_is_told_field_by_field() {
+    fn lists_changed_fields() {
         let live = json!({"metadata": {"name": "a", "resourceVersion": "1", "managedFields": [1], "labels": {"x/y~": "1"}},
             "spec": {"list": [1, {"a": 1}], "gone": {"deep": true}}, "status": {"ready": 1}});
         let bound = json!({"metadata": {"name": "a", "resourceVersion": "2", "labels": {"x/y~": "2"}},
@@ -200,30 +196,30 @@ mod tests {
     }
 
     #[test]
-    fn no_value_of_a_secret_is_told() {
+    fn masks_secret_values() {
         let secret = |data: Json, note: &str, tier: &str| {
             json!({"apiVersion": "v1", "kind": "Secret", "data": data,
                 "metadata": {"annotations": {"note": note}, "labels": {"tier": tier}}})
         };
         let live = secret(json!({"key": "b25l", "gone": "eA=="}), "one", "a");
         let bound = secret(json!({"key": "dHdv", "new": "eQ=="}), "two", "b");
-        let told = [
+        let diffs = [
             line("/data/gone", Some(MASK), None),
             line("/data/key", Some(MASK), Some(MASK)),
             line("/data/new", None, Some(MASK)),
             line("/metadata/annotations/note", Some(MASK), Some(MASK)),
             line("/metadata/labels/tier", Some("\"a\""), Some("\"b\"")),
         ];
-        assert_eq!(fields(&live, &bound), told);
+        assert_eq!(fields(&live, &bound), diffs);
         let none = secret(Json::Null, "two", "b");
         assert_eq!(fields(&none, &bound), [line("/data", Some(MASK), Some(MASK))]);
     }
 
     #[test]
-    fn long_values_and_many_fields_are_cut() {
+    fn truncates_long_values_and_field_lists() {
         let long = json!({"a": "ü".repeat(limits::ASK_VALUE_BYTES_MAX)});
-        let told = fields(&long, &json!({}));
-        let value = told[0].1.as_ref().map(|text| (text.len() <= limits::ASK_VALUE_BYTES_MAX, text.ends_with('…')));
+        let diffs = fields(&long, &json!({}));
+        let value = diffs[0].1.as_ref().map(|text| (text.len() <= limits::ASK_VALUE_BYTES_MAX, text.ends_with('…')));
         assert_eq!(value, Some((true, true)));
         let many: serde_json::Map<String, Json> =
             (0..limits::ASK_FIELDS_MAX + 3).map(|n| (format!("f{n:05}"), json!(1))).collect();

@@ -1,4 +1,5 @@
-//! What a spoke says happened: always about one generation, variant and variables.
+//! The status that a spoke reports for a bundle. A report always refers to one generation, variant and set of
+//! variables.
 
 use std::fmt;
 
@@ -13,10 +14,10 @@ macro_rules! words {
         pub enum $name { $($(#[$word_doc])* $word),+ }
 
         impl $name {
-            /// All words, in order.
+            /// Every variant, in declaration order. Stored bitmaps depend on this order.
             pub const ALL: &'static [Self] = &[$(Self::$word),+];
 
-            /// The word, as everywhere in Drover.
+            /// The variant's name, which appears in the API and in metrics.
             #[must_use]
             pub fn as_str(self) -> &'static str {
                 match self { $(Self::$word => stringify!($word)),+ }
@@ -32,86 +33,80 @@ macro_rules! words {
 }
 
 words! {
-    /// How far a bundle's objects are on their way into the cluster.
+    /// The progress of applying a bundle's objects.
     Sync {
-        /// Assigned, and nothing is known of it yet.
+        /// Assigned, but not reported on yet.
         Pending,
         /// Objects are being applied.
         Applying,
-        /// Every object is as assigned.
+        /// Every object matches the assignment.
         Applied,
-        /// Something must happen first: a dependency, a kind that does not exist yet, a webhook.
+        /// Blocked on a dependency, a kind that does not exist yet, or a webhook.
         Waiting,
-        /// The cluster refused something for good.
+        /// The cluster rejected an object, and retrying will not help.
         Failed,
-        /// The bundle is on its way out.
+        /// The bundle is being removed.
         Removing,
     }
 }
 
 words! {
-    /// How the bundle's objects are doing.
+    /// The health of a bundle's objects.
     Health {
-        /// On its way.
+        /// Not ready yet.
         Progressing,
-        /// As it should be.
         Healthy,
-        /// In trouble.
         Degraded,
-        /// Nothing is known.
         Unknown,
     }
 }
 
-/// What happened to one bundle in one cluster.
+/// The status of one bundle in one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Report {
     /// Full name of the bundle.
     pub bundle: String,
-    /// The generation that this report is about.
     pub generation: u64,
-    /// The variant it is about; `None` once the bundle is removed.
+    /// `None` once the bundle is removed.
     pub variant: Option<Digest>,
-    /// The digest of the variables it is about.
+    /// Digest of the variables.
     pub variables: Digest,
-    /// Sync.
     pub sync: Sync,
-    /// Health.
     pub health: Health,
-    /// Whether somebody changed an object and it was not put right yet.
+    /// Whether an object has drifted and has not been corrected yet.
     pub drifted: bool,
-    /// Whether the spoke was told to keep its hands off.
+    /// Whether reconciliation is suspended.
     pub suspended: bool,
     /// Whether the bundle was Healthy in this cluster at least once.
     pub installed: bool,
-    /// Objects that the bundle owns there.
+    /// Number of objects that the bundle owns in the cluster.
     pub objects: u64,
-    /// What is wrong, worst first, at most `limits::PROBLEMS_PER_REPORT_MAX`.
+    /// Most severe first; at most `limits::PROBLEMS_PER_REPORT_MAX`.
     pub problems: Vec<ObjectProblem>,
-    /// Problems beyond those.
+    /// Number of further problems that were omitted.
     pub problems_more: u64,
-    /// Since when it is so, in milliseconds of the spoke's clock since 1970.
+    /// When this state began, by the spoke's clock.
     pub since_unix_millis: u64,
 }
 
-/// Something wrong with one object, or with the bundle as a whole.
+/// A problem with one object or with the whole bundle.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ObjectProblem {
     /// The object; `None` for the bundle as a whole.
     pub object: Option<Identity>,
-    /// Whether trying again can help.
+    /// True if retrying will not help.
     pub is_final: bool,
-    /// What is wrong, for people, at most `limits::PROBLEM_BYTES_MAX` bytes. Never object content.
+    /// At most `limits::PROBLEM_BYTES_MAX` bytes. Never includes object content.
     pub message: String,
 }
 
 impl Report {
-    /// The digest of the report; equal reports need not be sent twice.
+    /// Used to avoid sending the same report twice.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        // Writing plain maps to memory has no way to fail.
+        // Serializing plain maps to memory cannot fail.
         Digest::of(&serde_json::to_vec(self).unwrap_or_default())
     }
 
@@ -122,7 +117,7 @@ impl Report {
     }
 }
 
-/// Cuts a text to at most `limits::PROBLEM_BYTES_MAX` bytes at a character border.
+/// Truncates a message to `limits::PROBLEM_BYTES_MAX` bytes, at a character boundary.
 #[must_use]
 pub fn cut(text: &str) -> String {
     let mut end = text.len().min(crate::limits::PROBLEM_BYTES_MAX);

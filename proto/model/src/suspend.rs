@@ -1,25 +1,24 @@
-//! Hands off for a while, as a hub tells its spokes: what is suspended in a cluster, and for how long.
+//! The suspensions that a hub sends to a spoke to pause reconciliation of a bundle or the whole cluster.
 
 use std::collections::BTreeMap;
 
-/// Version of these words; a spoke that heeds them says it in its Hello.
+/// The suspension protocol version, which a spoke announces in its Hello.
 pub const VERSION: u32 = 1;
 
-/// The scope of a suspension of the whole cluster, beside names of bundles.
+/// The scope that covers the whole cluster. All other scopes are bundle names.
 pub const CLUSTER: &str = "*";
 
-/// What a hub has suspended in a cluster, by scope: a full bundle name or [`CLUSTER`].
+/// A cluster's suspensions by scope: a full bundle name or [`CLUSTER`].
 pub type Suspensions = BTreeMap<String, Suspension>;
 
-/// One suspension. Clocks may differ, so that it says how much is left of it and not when it ends.
+/// One suspension. It carries the remaining duration instead of an end time, because clocks may differ.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Suspension {
-    /// Names it among all that the hub ever made in this scope.
+    /// Unique among all suspensions that the hub has created for this scope.
     pub id: u64,
-    /// What was left of it when this was said, in milliseconds.
+    /// The time remaining when the message was sent.
     pub left_millis: u64,
-    /// Why, in the words of who asked for it.
     pub reason: String,
-    /// Who asked for it.
+    /// The operator who requested it.
     pub by: String,
 }

@@ -22,9 +22,6 @@ pub fn span(secs: u64) -> String {
 }
 
 /// Parses a positive duration such as `90s`, `2h` or `1h30m` into seconds. Units may come in any order.
-///
-/// # Errors
-/// The text is malformed, zero or too large.
 pub fn parse_span(text: &str) -> Result<u64, String> {
     let secs = sum_terms(text).map(|(secs, _)| secs).filter(|secs| *secs > 0);
     secs.ok_or_else(|| format!("{text:?} is not a valid duration; use a value such as 90s, 30m, 1h30m or 7d"))
@@ -56,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_those_of_the_calendar() {
+    fn formats_utc_timestamps() {
         for (secs, text) in [
             (0, "1970-01-01T00:00:00Z"),
             (951_782_400, "2000-02-29T00:00:00Z"),
@@ -70,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn spans_are_short() {
+    fn formats_durations_in_at_most_two_units() {
         for (secs, text) in
             [(0, "0s"), (59, "59s"), (60, "1m"), (3_661, "1h 1m"), (86_400 + 59, "1d"), (90_061, "1d 1h")]
         {
@@ -79,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn spans_are_read_as_written() {
+    fn parses_durations() {
         for (text, secs) in [("90s", 90), ("30m", 1_800), ("2h", 7_200), ("1h30m", 5_400), ("7d", 604_800)] {
             assert_eq!(parse_span(text), Ok(secs));
         }

@@ -13,16 +13,16 @@ use crate::{Digest, limits};
 
 const PREFIX: &str = "drv1.";
 
-/// What a join token says.
+/// A decoded join token.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
-    /// Where replicas of the hub listen, `host:port`; at least one.
+    /// `host:port` of the hub's replicas; at least one.
     pub addresses: Vec<String>,
     /// SHA-256 of the hub's CA certificate in DER: the spoke trusts this CA and no other.
     pub ca: Digest,
-    /// Names the token at the hub; not secret.
+    /// Identifies the token at the hub; not secret.
     pub id: String,
-    /// Proves that the token was given to whoever presents it.
+    /// Authenticates the bearer.
     pub secret: String,
 }
 
@@ -37,20 +37,14 @@ impl fmt::Debug for JoinToken {
     }
 }
 
-/// Why a text is no join token. Never holds any of the text.
+/// A parse error. Never includes any part of the token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadToken {
-    /// It does not begin as one.
-    #[error(
-        "not a join token: it does not begin with `drv1.`; make one with \
-         `drover cluster join-token`"
-    )]
+    #[error("not a join token: it must start with `drv1.`; create one with `drover cluster join-token`")]
     Prefix,
-    /// It was cut off or changed on its way.
-    #[error("the join token is damaged; copy it again, whole and on one line")]
+    #[error("the join token is truncated or corrupt; copy it again in full, on one line")]
     Damaged,
-    /// It says something that cannot be.
-    #[error("the join token has {0}; make a new one with `drover cluster join-token`")]
+    #[error("the join token has {0}; create a new one with `drover cluster join-token`")]
     Field(&'static str),
 }
 
@@ -75,15 +69,12 @@ impl JoinToken {
             id: self.id.clone(),
             secret: self.secret.clone(),
         };
-        // Writing plain texts to memory has no way to fail; an empty result would not parse.
+        // Serializing plain strings to memory cannot fail, and an empty result would not parse.
         let json = serde_json::to_vec(&stored).unwrap_or_default();
         format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(json))
     }
 
-    /// Reads a token; white space around it is ignored.
-    ///
-    /// # Errors
-    /// The text is no token, or one that no hub of this version made.
+    /// Parses a token, ignoring surrounding whitespace.
     pub fn parse(text: &str) -> Result<Self, BadToken> {
         let text = text.trim();
         let body = text.strip_prefix(PREFIX).ok_or(BadToken::Prefix)?;
@@ -93,10 +84,10 @@ impl JoinToken {
         let json = URL_SAFE_NO_PAD.decode(body).map_err(|_| BadToken::Damaged)?;
         let stored: Stored = serde_json::from_slice(&json).map_err(|_| BadToken::Damaged)?;
         if stored.v != 1 {
-            return Err(BadToken::Field("a version that this spoke does not know"));
+            return Err(BadToken::Field("a version that this spoke does not support"));
         }
         if stored.addresses.is_empty() || !stored.addresses.iter().all(|text| is_address(text)) {
-            return Err(BadToken::Field("no usable hub address"));
+            return Err(BadToken::Field("no valid hub address"));
         }
         if stored.id.is_empty() || stored.secret.is_empty() {
             return Err(BadToken::Field("no id or no secret"));
@@ -106,7 +97,7 @@ impl JoinToken {
     }
 }
 
-/// Whether a text is `host:port`, with a host that is not empty.
+/// Whether a string is `host:port` with a non-empty host.
 #[must_use]
 pub fn is_address(text: &str) -> bool {
     let printable = text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/');
@@ -137,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_found_and_the_secret_stays_hidden() {
+    fn detects_corruption_and_hides_the_secret() {
         let text = token().encode();
         assert_eq!(JoinToken::parse("abc"), Err(BadToken::Prefix));
         assert_eq!(JoinToken::parse(&text[..text.len() - 9]), Err(BadToken::Damaged));
@@ -145,8 +136,8 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_is_refused() {
-        let refused = |change: fn(&mut JoinToken)| {
+    fn rejects_invalid_fields() {
+        let parse_modified = |change: fn(&mut JoinToken)| {
             let mut token = token();
             change(&mut token);
             JoinToken::parse(&token.encode())
@@ -158,7 +149,7 @@ mod tests {
             |token| token.addresses = vec!["http://hub:1".into()],
             |token| token.secret.clear(),
         ] {
-            assert!(matches!(refused(change), Err(BadToken::Field(_))));
+            assert!(matches!(parse_modified(change), Err(BadToken::Field(_))));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Variables: per-cluster values that are bound into objects late, at the spoke.
+//! Per-cluster variables, which the spoke binds into objects just before applying them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,20 +7,17 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::Digest;
 
-/// A variable's value: a string, number or boolean, kept as the text in which it was written, with
-/// its type. In JSON it is the plain scalar.
+/// A variable's value: a string, number or boolean, with its type and original spelling.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Value {
-    /// A text.
     Text(String),
-    /// A number, in the spelling of its author.
+    /// A number, exactly as written.
     Number(String),
-    /// A boolean.
     Bool(bool),
 }
 
 impl Value {
-    /// The value as the text that `${name}` gives.
+    /// The text that replaces `${name}`.
     #[must_use]
     pub fn text(&self) -> &str {
         match self {
@@ -64,7 +61,7 @@ impl<'de> Deserialize<'de> for Value {
         Ok(match Stored::deserialize(deserializer)? {
             Stored::Text(text) => Self::Text(text),
             Stored::Number(text) if text.len() <= 64 => Self::Number(text),
-            Stored::Number(_) => return Err(de::Error::custom("number of more than 64 digits")),
+            Stored::Number(_) => return Err(de::Error::custom("number is longer than 64 digits")),
             Stored::Bool(value) => Self::Bool(value),
         })
     }
@@ -77,7 +74,6 @@ impl<'de> Deserialize<'de> for Value {
 pub struct Variables(pub BTreeMap<String, Value>);
 
 impl Variables {
-    /// The digest of the table.
     #[must_use]
     pub fn digest(&self) -> Digest {
         Digest::of(&self.encode())
@@ -86,14 +82,10 @@ impl Variables {
     /// The bytes that are stored and digested.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        // Writing a map of texts to memory has no way to fail; an empty result would not decode.
+        // Serializing a map of strings to memory cannot fail, and an empty result would not decode.
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// Reads what [`Variables::encode`] wrote.
-    ///
-    /// # Errors
-    /// The bytes are not a table of variables.
     pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(bytes)
     }

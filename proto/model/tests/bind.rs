@@ -1,4 +1,4 @@
-//! Binding, as user.md describes it: what is bound, what is left, and what is refused.
+//! Tests which references are bound, which are left unchanged, and which are rejected.
 #![allow(missing_docs, clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
@@ -106,7 +106,7 @@ fn cluster_is_bound_only_where_it_is_listed() {
 }
 
 #[test]
-fn keys_kinds_crds_and_disabled_objects_are_left() {
+fn skips_keys_kinds_crds_and_disabled_objects() {
     let keys = json!({"apiVersion": "${port}", "kind": "${port}", "metadata": {"name": "c"},
         "data": {"${port}": 1}});
     let crd = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
@@ -153,7 +153,7 @@ fn secret_data_is_bound_inside_its_encoding() {
     let all = bind(&secret(&encoded), &variables(), &binds()).unwrap();
     assert_eq!(all["data"]["k"], STANDARD.encode(b"\xff\x00port=8080\xfe"));
     assert_eq!(all["stringData"]["k"], "8080");
-    // In lines, as some tools write it, and left so where nothing is bound.
+    // Some tools wrap base64 in lines. The wrapping is kept if nothing is bound.
     let broken = format!("{}\n{}\n", &encoded[..8], &encoded[8..]);
     let all = bind(&secret(&broken), &variables(), &binds()).unwrap();
     assert_eq!(all["data"]["k"], STANDARD.encode(b"\xff\x00port=8080\xfe"));
@@ -167,7 +167,7 @@ fn secret_data_is_bound_inside_its_encoding() {
 }
 
 #[test]
-fn what_is_wrong_names_object_and_field() {
+fn errors_name_the_object_and_field() {
     let mut table = variables();
     table.0.remove("port");
     let manifest = json!({"apiVersion": "apps/v1", "kind": "Deployment",
@@ -176,8 +176,8 @@ fn what_is_wrong_names_object_and_field() {
     let error = bind(&manifest, &table, &binds()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "Deployment.apps shop/web: /spec/a~1b/1/~0: variable port has no value for this cluster; \
-         give it one, or a default in the bundle"
+        "Deployment.apps shop/web: /spec/a~1b/1/~0: variable port has no value for this cluster; set it for \
+             the cluster or add a default to the bundle"
     );
     let found: Vec<_> = uses(&manifest, &binds()).unwrap().into_iter().collect();
     assert_eq!((found[0].name.as_str(), found[0].form), ("port", Form::Text));
@@ -186,7 +186,7 @@ fn what_is_wrong_names_object_and_field() {
     assert_eq!(problem(&config(json!("x${port|int}"))), ("/data/k".into(), not_alone));
     let (_, bad) = problem(&config(json!("${a|bool}")));
     assert!(matches!(bad, Problem::BadValue { .. }), "{bad}");
-    assert!(!bad.to_string().contains('"'), "a value shows: {bad}");
+    assert!(!bad.to_string().contains('"'), "the error reveals a value: {bad}");
 }
 
 #[test]
@@ -273,7 +273,7 @@ fn the_stamp_follows_bound_content_and_nothing_else() {
     assert_eq!(stamp_of("Deployment", "shop", pod, &[(source("ConfigMap", "c", "1"), false)]), None);
 }
 
-// Pieces of text among which are references, things that look like them, and their parts.
+// Generates text from references, near misses and their fragments.
 fn text() -> impl Strategy<Value = String> {
     let piece = prop_oneof![
         Just("${a}".to_owned()),
@@ -343,10 +343,9 @@ proptest! {
         prop_assert_eq!(bind(&manifest, &table(&value), &none).unwrap(), manifest.clone());
     }
 
-    // What stands around references is kept: with each reference's own text as its value, binding
-    // is the identity.
+    // If each variable's value is its own reference, binding must change nothing.
     #[test]
-    fn what_surrounds_a_reference_is_untouched(manifest in manifest()) {
+    fn text_around_a_reference_is_unchanged(manifest in manifest()) {
         let own = ["a", "port", "tenant"]
             .into_iter()
             .map(|name| (name.to_owned(), Value::Text(format!("${{{name}}}"))))
@@ -357,7 +356,7 @@ proptest! {
     }
 
     #[test]
-    fn uses_are_what_binding_needs(manifest in manifest()) {
+    fn uses_lists_exactly_the_required_variables(manifest in manifest()) {
         if let Ok(uses) = uses(&manifest, &binds()) {
             let enough: Variables =
                 uses.iter().map(|one| (one.name.clone(), Value::Number("1".into()))).collect();

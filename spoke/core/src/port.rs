@@ -1,7 +1,8 @@
-//! The port between the spoke's decisions and the cluster that it keeps.
+//! The interface between the spoke's I/O-free core and the cluster that it manages.
 //!
-//! Shells implement [`Cluster`]: `spoke/kube` for a real API server, `spoke/memory` for an
-//! in-memory one. Both pass one conformance suite.
+//! `spoke/kube` implements [`Cluster`] for a real API server, and `spoke/memory` for an in-memory one. Both pass the
+//! same conformance suite. Implementations retry only watches and reading the ledger; all other retries are scheduled
+//! by the core, because a request that waited in a backend would hold up other bundles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -22,19 +23,18 @@ pub use crate::status::event::{About, Note};
 pub const OWNER_LABEL: &str = "drover.dev/owner";
 /// Annotation on every object that Drover owns: JSON of a list of [`OwnerMark`].
 pub const OWNER_ANNOTATION: &str = "drover.dev/owned-by";
-/// Namespace of the spoke's own things.
+/// The namespace of the spoke's own objects.
 pub const SYSTEM_NAMESPACE: &str = "drover-system";
 
-/// Name of the ConfigMap in [`SYSTEM_NAMESPACE`] that says how the cluster stands.
+/// The ConfigMap in [`SYSTEM_NAMESPACE`] that shows the cluster's status.
 pub const STATUS_NAME: &str = "drover-status";
 
-/// A future in a box, so that [`Cluster`] can be a trait object.
+/// A boxed future, so that [`Cluster`] can be a trait object.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A kind at one API version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Kind {
-    /// Group and kind.
     pub kind: GroupKind,
     /// Version within the group, such as `v1`.
     pub version: String,
@@ -43,124 +43,109 @@ pub struct Kind {
 /// One request to the API server.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Op {
-    /// Whether a kind exists, and its scope.
+    /// Checks whether a kind exists, and returns its scope.
     Discover(Kind),
-    /// Reads one object. [`Reason::NoSuchKind`] says that its kind is served at no version at all, and so that it is
-    /// not there.
+    /// Reads one object. [`Reason::NoSuchKind`] means that its kind is not served at any version, so the object does
+    /// not exist.
     Get {
-        /// Which object.
         identity: Identity,
-        /// API version to read it at; where the server no longer has that, it is read at any other.
+        /// The preferred API version. If the server no longer serves it, any other is used.
         version: String,
     },
     /// Server-side apply, with force.
     Apply {
         /// The whole bound manifest, with owner marks.
         manifest: Json,
-        /// Field manager.
         manager: String,
-        /// Only ask; change nothing.
         dry_run: bool,
     },
-    /// Deletes one object, in the background, if it still is the one that was judged, unchanged: whose it is
-    /// may have changed since.
+    /// Deletes one object with background propagation. The preconditions guard against a change of owner since it was
+    /// checked.
     Delete {
-        /// Which object.
         identity: Identity,
-        /// API version to delete it at.
         version: String,
-        /// Precondition: nothing is deleted where the live uid differs.
+        /// Precondition.
         uid: String,
-        /// Precondition: nothing is deleted where the live resourceVersion differs.
+        /// Precondition.
         resource_version: String,
-        /// Whether what the object owns stays.
+        /// Whether its dependents are orphaned instead of deleted.
         orphan: bool,
     },
-    /// Changes one object by a JSON merge patch (RFC 7386), if it still is the one that was looked at, unchanged.
+    /// Applies a JSON merge patch (RFC 7386), provided that the object has not changed since it was read.
     Patch {
-        /// Which object.
         identity: Identity,
-        /// API version to patch it at.
         version: String,
-        /// Precondition: nothing is changed where the live uid differs.
+        /// Precondition.
         uid: String,
-        /// Precondition: nothing is changed where the live resourceVersion differs.
+        /// Precondition.
         resource_version: String,
         /// The patch, without the preconditions.
         patch: Json,
     },
     /// Lists whole objects of a kind, [`proto_model::limits::LIST_PAGES_MAX`] pages at most.
     List {
-        /// Kind and version.
         kind: Kind,
-        /// In this namespace; empty: in all.
+        /// Empty for all namespaces.
         namespace: String,
-        /// Of this name; empty: any.
+        /// Empty for any name.
         name: String,
-        /// With these labels.
+        /// Labels that must match.
         labels: BTreeMap<String, String>,
     },
-    /// The same as a service account of the cluster, with its rights.
+    /// Runs the inner request while impersonating a service account.
     As(ServiceAccount, Box<Self>),
-    /// Makes a namespace where it is missing; an existing one is left as it is.
+    /// Creates a namespace if it is missing. An existing one is left unchanged.
     EnsureNamespace(String),
-    /// Looks for what would go along with a namespace or a definition and is nobody's here to
-    /// delete: lists every kind that can be deleted, or the one that is defined, by metadata alone.
-    /// It ends at the first page with a foreign object.
+    /// Scans for foreign objects that deleting a Namespace or CRD would also delete. Lists the metadata of every
+    /// deletable kind, or of the kind that the CRD defines, and stops at the first page with a foreign object.
     Contents {
         /// A Namespace or a CustomResourceDefinition.
         of: Identity,
-        /// uids of all objects in inventories: they and what they own do not count.
+        /// The uids of all inventoried objects. They and their dependents are not foreign.
         inventoried: Arc<BTreeSet<String>>,
     },
 }
 
-/// What came of an [`Op`].
+/// The result of an [`Op`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     /// The kind exists.
     Discovered {
-        /// Whether its objects live in namespaces.
         namespaced: bool,
     },
-    /// The object as it is; `None` where there is none.
+    /// `None` if the object does not exist.
     Got(Option<Live>),
     /// The object after the apply (or as it would be, for a dry-run).
     Applied(Live),
-    /// The deletion was taken, or there was nothing to delete (any more).
+    /// The deletion was accepted, or the object was already gone.
     Deleted,
     /// The object after the patch.
     Patched(Live),
-    /// The objects of a list.
     Listed(Vec<Arc<Json>>),
-    /// The namespace is there.
     NamespaceReady,
-    /// What is in the way of deleting a namespace or a definition.
     Contents(Contents),
-    /// It failed.
     Failed(Failure),
 }
 
-/// Why a request failed.
+/// A failed request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Failure {
-    /// What kind of failure.
     pub reason: Reason,
-    /// In words, with the verb, resource and account for Forbidden. Never object content.
+    /// For Forbidden, includes the verb, resource and account. Never includes object content.
     pub message: String,
-    /// What the API server asked to wait (Retry-After), in milliseconds.
+    /// The API server's `Retry-After`.
     pub retry_after_millis: Option<u64>,
 }
 
-/// Kinds of failure. `is_final` tells which of them trying again can't mend.
+/// The class of a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reason {
-    /// 400 or 422: the object itself is refused, an immutable field among them.
+    /// 400 or 422: the object is invalid. This includes changes to immutable fields.
     Invalid,
-    /// 403 of RBAC or of an admission policy.
+    /// 403 from RBAC or an admission policy.
     Forbidden,
-    /// 403 of a quota.
+    /// 403 from a resource quota.
     Quota,
     /// The kind does not exist (yet).
     NoSuchKind,
@@ -168,36 +153,35 @@ pub enum Reason {
     NoSuchNamespace,
     /// The namespace is terminating.
     Terminating,
-    /// 409: a conflict, or a uid precondition that does not hold.
+    /// 409: a conflict, or a failed uid precondition.
     Conflict,
-    /// What is to be written over was there, and somebody removed it.
+    /// The record to overwrite was deleted by another client.
     Gone,
-    /// A record of the ledger has no room: neither it nor what comes after it in that write is there.
+    /// There is no space for a ledger record. Neither it nor any later record of that write was stored.
     NoRoom,
     /// 401.
     Unauthorized,
-    /// A webhook that can't be reached.
+    /// An admission webhook is unreachable.
     Webhook,
     /// 429.
     Throttled,
     /// 5xx.
     Server,
-    /// No answer: connection refused, closed or timed out.
+    /// No response: the connection was refused, was closed or timed out.
     Unreachable,
 }
 
 impl Reason {
-    /// Whether trying again can't help.
+    /// True if retrying will not help.
     #[must_use]
     pub fn is_final(self) -> bool {
         matches!(self, Self::Invalid | Self::Forbidden)
     }
 }
 
-/// Who owns an object, as its annotation says.
+/// One entry of the owner annotation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct OwnerMark {
-    /// The hub.
     pub hub: String,
     /// Full name of the bundle.
     pub bundle: String,
@@ -205,46 +189,41 @@ pub struct OwnerMark {
     pub incarnation: u64,
 }
 
-/// A live object, as far as the spoke looks at it.
+/// The parts of a live object that the spoke uses.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Live {
-    /// Which object.
     pub identity: Identity,
     /// API version at which it was read.
     pub version: String,
-    /// Its uid.
     pub uid: String,
-    /// Its resourceVersion.
     pub resource_version: String,
-    /// Whether it is being deleted.
     pub deleting: bool,
-    /// Its finalizers.
     pub finalizers: Vec<String>,
-    /// The owners' marks, as the annotation has them; empty where there is none that reads.
+    /// The entries of the owner annotation; empty if it is missing or invalid.
     pub owners: Vec<OwnerMark>,
-    /// For each field manager whose name begins with `drover/`: a digest of the set of fields that
-    /// it owns (managedFields of operation Apply). A manager that owns none is absent.
+    /// For each `drover/` field manager that owns fields, a digest of its field set (managedFields with operation
+    /// Apply).
     pub managed: BTreeMap<String, Digest>,
-    /// Whether somebody asked, on the object, that hands are kept off it.
+    /// Whether an annotation on the object disables reconciliation.
     pub hands_off: bool,
-    /// What its annotations ask for when it shall go.
+    /// The prune policy in its annotations.
     pub prune: Prune,
-    /// Whether something that scales set its replicas.
+    /// Whether an autoscaler set its replicas.
     pub scaled: bool,
-    /// Whether a tool with which people write manifests owns fields that a bundle owns as well.
+    /// Whether a deployment tool, such as kubectl or Helm, shares ownership of fields with a bundle.
     pub joint: bool,
     /// Whether a bundle owns `spec.replicas`.
     pub owns_replicas: bool,
-    /// Fields that people set with kubectl and no bundle owns.
+    /// Fields that were set with kubectl and that no bundle owns.
     pub manual_fields: Vec<FieldPath>,
     /// The hook run that created it.
     pub hook_run: Option<String>,
-    /// The field manager, other than ours, that wrote last, as managedFields tell it.
+    /// The last field manager other than Drover to write to it.
     pub changed_by: Option<String>,
-    /// Whether its kind has a status subresource, which a controller writes. Told by answers to
-    /// Get and Apply; `false` from watches and lists.
+    /// Whether its kind has a status subresource. Set in responses to Get and Apply; always `false` from watches and
+    /// lists.
     pub has_status: bool,
-    /// The whole object, where it was read or watched whole; `None` from a metadata watch.
+    /// The whole object; `None` if only metadata was read.
     pub object: Option<Arc<Json>>,
 }
 
@@ -252,8 +231,9 @@ pub struct Live {
 pub type FieldPath = Vec<String>;
 
 impl Live {
-    /// Reads a live object as an API server returns it. `kind` is whose object it is (a metadata
-    /// watch does not say), `metadata` its metadata, `object` the whole of it where that was read.
+    /// Parses an object returned by the API server. `kind` is passed separately because metadata watches do not report
+    /// it.
+    /// `object` is the whole object, if that was read.
     #[must_use]
     pub fn read(kind: &Kind, metadata: &Json, object: Option<Arc<Json>>) -> Self {
         let text = |key: &str| metadata.get(key).and_then(Json::as_str).unwrap_or_default().to_owned();
@@ -280,7 +260,6 @@ impl Live {
         }
     }
 
-    /// The same, of a kind with or without a status subresource.
     #[must_use]
     pub fn with_status(self, has_status: bool) -> Self {
         Self { has_status, ..self }
@@ -291,7 +270,7 @@ fn items<'a>(metadata: &'a Json, key: &str) -> impl Iterator<Item = &'a Json> {
     metadata.get(key).and_then(Json::as_array).into_iter().flatten()
 }
 
-/// Read from metadata alone, since of many kinds nothing else is watched.
+/// Uses only metadata, because many kinds are watched by metadata alone.
 fn prune(metadata: &Json) -> Prune {
     let known = |map: &str| -> Map<String, Json> {
         annotations::READ
@@ -306,8 +285,8 @@ fn prune(metadata: &Json) -> Prune {
     Wishes::read_live(&json!({"metadata": {"annotations": annotations, "labels": labels}})).prune
 }
 
-/// A digest of the fields of each of our managers. A manager has an entry per API version for a
-/// moment after its version changed: they count together.
+/// Digests the field set of each Drover manager. Just after an API version change a manager has one entry per version;
+/// those are combined.
 fn digests(metadata: &Json) -> BTreeMap<String, Digest> {
     let mut sets: BTreeMap<String, BTreeSet<Digest>> = BTreeMap::new();
     for entry in items(metadata, "managedFields") {
@@ -326,53 +305,47 @@ fn digests(metadata: &Json) -> BTreeMap<String, Digest> {
     sets.into_iter().map(|(manager, digests)| (manager, fold(digests))).collect()
 }
 
-/// What a watch saw.
+/// A watch event.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(clippy::large_enum_variant, reason = "nearly all values are `Seen`, so a box would only add allocations")]
 pub enum Observation {
-    /// An object is there, new or changed.
+    /// An object was added or changed.
     Seen(Live),
-    /// An object with our label is gone, or lost our label: look before you act.
+    /// An object was deleted or lost our label. Read it before acting on this.
     Gone {
-        /// Which object.
         identity: Identity,
         /// Its last known uid.
         uid: String,
     },
-    /// Everything that existed of a kind when its watch (re)started was told. What was not seen
-    /// since the last `Restarted` of that kind does not exist.
+    /// The initial list of a kind is complete. Any object not seen since the last `Restarted` of that kind does not
+    /// exist.
     Listed(Kind),
-    /// The watch of a kind began anew; `Listed` follows after its objects.
+    /// The watch of a kind restarted. Its objects follow, and then `Listed`.
     Restarted(Kind),
-    /// The kind can't be watched now; the shell keeps trying.
-    Lost {
-        /// Which kind.
-        kind: Kind,
-        /// Why.
-        failure: Failure,
-    },
+    /// The watch failed. The backend keeps retrying.
+    Lost { kind: Kind, failure: Failure },
 }
 
-/// What of a kind is watched.
+/// How much of each object a watch receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Depth {
-    /// Metadata alone: enough for drift.
+    /// Metadata only, which is enough to detect drift.
     Metadata,
     /// Whole objects: for kinds whose health is read from their status.
     Whole,
 }
 
-/// A change of what is stored durably in the cluster. Puts are carried out in order, each durable
-/// before the next, then the deletions; a failure in between leaves a prefix done.
+/// A write to the ledger. Puts run in order, each durable before the next, followed by the deletes. After a failure, a
+/// prefix of these operations has taken effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Write {
-    /// Records to put, key and bytes. Keys are lower-case letters, digits, `-`, `.` and `/`.
+    /// Keys and contents. Keys consist of lower-case letters, digits, `-`, `.` and `/`.
     pub puts: Vec<(String, Vec<u8>)>,
-    /// Records to delete; a missing one is no error.
+    /// Keys to delete; a missing record is not an error.
     pub deletes: Vec<String>,
 }
 
-/// Where a shell puts what its watches see. Never blocks.
+/// Receives watch events. Must never block.
 pub type Sink = Arc<dyn Fn(Observation) + Send + Sync>;
 
 /// A cluster, real or in memory. Watches carry only objects with [`OWNER_LABEL`].
@@ -380,40 +353,40 @@ pub trait Cluster: Send + Sync + 'static {
     /// uid of the namespace `kube-system`.
     fn uid(&self) -> Answer<'_, Result<String, Failure>>;
 
-    /// Carries out one request.
+    /// Executes one request.
     fn execute(&self, op: Op) -> Answer<'_, Outcome>;
 
-    /// From now on these kinds, and no others, are watched; what runs already goes on. Everything
-    /// seen goes to `sink` (the same one at each call).
+    /// Sets the kinds to watch. Existing watches of those kinds continue, and all others stop. Every call passes the
+    /// same `sink`.
     fn watch(&self, kinds: BTreeMap<Kind, Depth>, sink: Sink);
 
     /// Reads all records of the ledger.
     fn load(&self) -> Answer<'_, Result<BTreeMap<String, Vec<u8>>, Failure>>;
 
-    /// Writes records of the ledger, durably. A record that somebody else wrote or removed since it was read or written
-    /// through this cluster is left as it is: [`Reason::Conflict`], and the ledger must be read anew. Where records that
-    /// were there are gone and nobody wrote others, it is [`Reason::Gone`]: all of them must be written again.
+    /// Writes ledger records durably. If another client changed or deleted a record since this backend last read or
+    /// wrote it, fails with [`Reason::Conflict`], and the ledger must be reloaded. If the records were deleted and not
+    /// replaced, fails with [`Reason::Gone`], and all of them must be written again.
     fn store(&self, write: Write) -> Answer<'_, Result<(), Failure>>;
 
-    /// Why records that were written wait outside of the cluster, durably; empty where none do.
+    /// The reason that ledger records are spilled to the volume instead of stored in the cluster; empty if none are.
     fn ledger_trouble(&self) -> String {
         String::new()
     }
 
-    /// Takes or renews the Lease in [`SYSTEM_NAMESPACE`] for `holder`; `Ok(false)` while another
-    /// holder has a lease that has not run out. `secs` is how long it is good for; 0 gives it back,
-    /// where it is `holder`'s: whoever asks next takes it at once.
+    /// Acquires or renews the Lease in [`SYSTEM_NAMESPACE`] for `secs` seconds. Returns `Ok(false)` while another
+    /// holder's lease is valid. With `secs` 0, releases the Lease if `holder` has it, so that the next spoke acquires
+    /// it immediately.
     fn lease(&self, holder: String, secs: u32) -> Answer<'_, Result<bool, Failure>>;
 
-    /// Kinds that can be listed in this cluster; used to find marked objects when the ledger is lost.
+    /// The listable kinds, used to find owned objects when the ledger is lost.
     fn kinds(&self) -> Answer<'_, Result<BTreeSet<Kind>, Failure>>;
 
-    /// All live objects of a kind that carry [`OWNER_LABEL`], by their metadata alone.
+    /// The metadata of all objects of a kind that have [`OWNER_LABEL`].
     fn owned(&self, kind: Kind) -> Answer<'_, Result<Vec<Live>, Failure>>;
 
-    /// Makes an Event of a note, best effort.
-    fn tell(&self, note: Note) -> Answer<'_, Result<(), Failure>> {
-        drop(note);
+    /// Records a Kubernetes Event, best effort.
+    fn tell(&self, event: Note) -> Answer<'_, Result<(), Failure>> {
+        drop(event);
         Box::pin(async { Ok(()) })
     }
 
@@ -424,25 +397,23 @@ pub trait Cluster: Send + Sync + 'static {
     }
 }
 
-/// What a search for marked objects came to.
+/// The result of a search for objects with [`OWNER_LABEL`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Marked {
-    /// Live objects that carry [`OWNER_LABEL`], by their metadata alone.
+    /// The matching objects, metadata only.
     pub found: Vec<Live>,
-    /// Kinds that could not be listed, and why: whether there is any of them nobody knows.
+    /// Kinds that could not be listed. They may or may not have matching objects.
     pub unlisted: BTreeMap<Kind, Failure>,
 }
 
-/// Searches the cluster for live objects that carry [`OWNER_LABEL`]: `only` these kinds, where there are any, else all.
-///
-/// # Errors
-/// Which kinds there are can't be told now.
+/// Searches for objects with [`OWNER_LABEL`] in the kinds in `only`, or in all kinds if that is empty. Fails only if
+/// discovery fails.
 pub async fn marked(cluster: &dyn Cluster, only: BTreeSet<Kind>) -> Result<Marked, Failure> {
     let kinds = if only.is_empty() { cluster.kinds().await? } else { only };
     let mut marked = Marked::default();
     for kind in kinds {
         match cluster.owned(kind.clone()).await {
-            Ok(some) => marked.found.extend(some),
+            Ok(objects) => marked.found.extend(objects),
             Err(failure) if failure.reason == Reason::NoSuchKind => {}
             Err(failure) => drop(marked.unlisted.insert(kind, failure)),
         }
@@ -455,15 +426,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_people_ask_for_on_an_object_is_read_from_its_metadata() {
+    fn reads_prune_and_reconcile_annotations_from_metadata() {
         let kind = Kind { kind: GroupKind::of("v1", "Secret"), version: "v1".into() };
-        let asks = |annotations: Json| {
+        let policy_of = |annotations: Json| {
             let live = Live::read(&kind, &json!({"name": "n", "annotations": annotations}), None);
             (live.prune, live.hands_off)
         };
-        assert_eq!(asks(Json::Null), (Prune::Delete, false));
-        assert_eq!(asks(json!({"drover.dev/prune": "keep", "other": "x"})), (Prune::Keep, false));
-        assert_eq!(asks(json!({"helm.sh/resource-policy": "keep"})), (Prune::Keep, false));
-        assert_eq!(asks(json!({"drover.dev/reconcile": "disabled"})), (Prune::Delete, true));
+        assert_eq!(policy_of(Json::Null), (Prune::Delete, false));
+        assert_eq!(policy_of(json!({"drover.dev/prune": "keep", "other": "x"})), (Prune::Keep, false));
+        assert_eq!(policy_of(json!({"helm.sh/resource-policy": "keep"})), (Prune::Keep, false));
+        assert_eq!(policy_of(json!({"drover.dev/reconcile": "disabled"})), (Prune::Delete, true));
     }
 }

@@ -1,4 +1,4 @@
-//! Where in a manifest variables are used.
+//! Finds variable references in a manifest.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,10 +17,10 @@ pub const CLUSTER: &str = "cluster";
 const CLUSTER_NAME: &str = "cluster.name";
 const CLUSTER_LABELS: &str = "cluster.labels.";
 
-/// The type that a reference gives.
+/// The type that a reference produces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Form {
-    /// `${n}`: text, also as part of a longer one.
+    /// `${n}`: a string, or part of one.
     Text,
     /// `${n|int}`: a whole number.
     Int,
@@ -33,7 +33,7 @@ pub enum Form {
 impl Form {
     const TYPED: [Self; 3] = [Self::Int, Self::Bool, Self::Json];
 
-    /// The word after the bar; `text` for none.
+    /// The type name that follows `|` in a reference; `text` for an untyped one.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -51,25 +51,23 @@ impl fmt::Display for Form {
     }
 }
 
-/// Checks a name that a bundle lists: a letter or `_`, then letters, digits, `_`, `-` and `.`; not
-/// below `cluster.`, which is Drover's own.
-///
-/// # Errors
-/// The rule that the name breaks, as the end of a sentence.
+/// Validates a variable name: a letter or `_`, then letters, digits, `_`, `-` and `.`. The prefix `cluster.` is
+/// reserved.
+/// The error is the violated rule, worded to follow the name.
 pub fn check_name(name: &str) -> Result<(), &'static str> {
     if !name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_') {
         return Err("must begin with a letter or _");
     }
     if !name.bytes().all(|byte| is_name_byte(byte) && byte != b'/') {
-        return Err("may hold only letters, digits, '_', '-' and '.'");
+        return Err("may contain only letters, digits, '_', '-' and '.'");
     }
     if name.starts_with("cluster.") {
-        return Err("is Drover's own: list `cluster` instead");
+        return Err("is reserved; list `cluster` instead");
     }
     Ok(())
 }
 
-// Label names are part of names, so `/` is too.
+// Variable names can contain label keys, which can contain `/`.
 fn is_name_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"_-./".contains(&byte)
 }
@@ -90,7 +88,7 @@ pub(super) struct Reference {
 #[derive(Debug)]
 pub(super) struct Site {
     pub(super) pointer: String,
-    /// What was scanned: the scalar's text, or what it encodes.
+    /// The scalar's text, decoded if it is base64.
     pub(super) text: Vec<u8>,
     /// Whether the scalar is base64 of `text`.
     pub(super) encoded: bool,
@@ -99,7 +97,7 @@ pub(super) struct Site {
     pub(super) refs: Vec<Reference>,
 }
 
-/// Every scalar of a manifest in which something is to be bound; where one is wrong, its pointer.
+/// Finds every scalar that contains a reference. An error includes the JSON pointer of the invalid scalar.
 pub(super) fn sites(manifest: &Json, binds: &BTreeMap<String, Binds>) -> Result<Vec<Site>, (String, Problem)> {
     let is_secret = kind_of(manifest).is("", "Secret");
     let mut walk = Walk { binds, is_secret, pointer: String::new(), sites: Vec::new() };
@@ -139,8 +137,8 @@ impl Walk<'_> {
     fn member(&mut self, key: &str, value: &Json) -> Result<(), (String, Problem)> {
         let length = self.pointer.len();
         self.pointer.push('/');
-        for letter in key.chars() {
-            match letter {
+        for character in key.chars() {
+            match character {
                 '~' => self.pointer.push_str("~0"),
                 '/' => self.pointer.push_str("~1"),
                 other => self.pointer.push(other),
@@ -185,8 +183,8 @@ impl Walk<'_> {
         if *form != Form::Text && *range != (0..length) {
             return Err(Problem::NotAlone { name: name.clone(), form: *form });
         }
-        let shapes_names = name == CLUSTER_NAME || self.binds.get(name).is_some_and(|binds| binds.identity);
-        if identity && !(shapes_names && reference.is_listed) {
+        let is_allowed_in_names = name == CLUSTER_NAME || self.binds.get(name).is_some_and(|binds| binds.identity);
+        if identity && !(is_allowed_in_names && reference.is_listed) {
             return Err(Problem::NotIdentity(name.clone()));
         }
         if identity && *form != Form::Text {
@@ -196,7 +194,7 @@ impl Walk<'_> {
     }
 }
 
-// As the API server reads it: line ends do not count.
+// Ignores line breaks, as the API server does.
 fn decode(text: &str) -> Option<Vec<u8>> {
     if !text.contains(['\n', '\r']) {
         return STANDARD.decode(text).ok();
@@ -204,7 +202,7 @@ fn decode(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text.replace(['\n', '\r'], "")).ok()
 }
 
-/// The references to listed names, in order. Takes time in proportion to the text.
+/// Returns the references to listed names, in order. Runs in linear time.
 fn references(text: &[u8], binds: &BTreeMap<String, Binds>) -> Vec<Reference> {
     let mut found = Vec::new();
     let mut at = 0;
@@ -220,7 +218,7 @@ fn references(text: &[u8], binds: &BTreeMap<String, Binds>) -> Vec<Reference> {
     found
 }
 
-// The reference that begins at `start`, if it is one and its name is listed.
+// Parses the reference at `start`, if it is well-formed and its name is listed.
 fn reference(text: &[u8], start: usize, binds: &BTreeMap<String, Binds>) -> Option<Reference> {
     let rest = &text[start + 2..];
     let length = rest.iter().position(|byte| !is_name_byte(*byte))?;
@@ -228,9 +226,9 @@ fn reference(text: &[u8], start: usize, binds: &BTreeMap<String, Binds>) -> Opti
     let (form, tail) = if after.starts_with(b"}") {
         (Form::Text, 1)
     } else {
-        let word = after.strip_prefix(b"|")?;
+        let suffix = after.strip_prefix(b"|")?;
         let closes =
-            |form: &Form| word.strip_prefix(form.as_str().as_bytes()).is_some_and(|rest| rest.starts_with(b"}"));
+            |form: &Form| suffix.strip_prefix(form.as_str().as_bytes()).is_some_and(|rest| rest.starts_with(b"}"));
         let form = Form::TYPED.into_iter().find(closes)?;
         (form, form.as_str().len() + 2)
     };
@@ -258,6 +256,7 @@ fn flux_reference(text: &[u8], start: usize, binds: &BTreeMap<String, Binds>) ->
 }
 
 fn is_listed(name: &str, binds: &BTreeMap<String, Binds>) -> bool {
-    let of_cluster = name == CLUSTER_NAME || name.strip_prefix(CLUSTER_LABELS).is_some_and(|label| !label.is_empty());
-    if of_cluster { binds.contains_key(CLUSTER) } else { name != CLUSTER && binds.contains_key(name) }
+    let is_cluster_variable =
+        name == CLUSTER_NAME || name.strip_prefix(CLUSTER_LABELS).is_some_and(|label| !label.is_empty());
+    if is_cluster_variable { binds.contains_key(CLUSTER) } else { name != CLUSTER && binds.contains_key(name) }
 }

@@ -1,4 +1,4 @@
-//! Pods restart when what they read was bound to something else.
+//! Annotates pod templates with a digest, so that pods restart when a variable changes their ConfigMaps or Secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,14 +14,12 @@ pub const STAMP_ANNOTATION: &str = "drover.dev/bound";
 // Kind (ConfigMap or Secret), namespace, name.
 type Key = (&'static str, String, String);
 
-/// Gives the pod template of each Deployment, StatefulSet and DaemonSet that uses a bound
-/// ConfigMap or Secret of its namespace the annotation [`STAMP_ANNOTATION`].
+/// Sets [`STAMP_ANNOTATION`] on each Deployment, StatefulSet and DaemonSet that uses a bound ConfigMap or Secret.
 ///
-/// `objects` are all objects of one bundle after [`super::bind`], with their namespaces filled in.
-/// `bound` says for each of them whether something was bound in it (it differs from its manifest
-/// before binding); where it is shorter, the rest were not. Content that nothing was bound in is
-/// left out: it has the same digest everywhere, and restarting its pods is not asked for. Jobs read
-/// what they need when they run; their templates cannot change.
+/// `objects` are all objects of one bundle after [`super::bind`], with their namespaces filled in. `bound[i]` is true
+/// if binding changed `objects[i]`; missing entries count as false. Objects without variables are skipped, because they
+/// are the same in every cluster and no restart was requested for them. Jobs are skipped, because they read their
+/// configuration when they run and their templates are immutable.
 pub fn stamp(objects: &mut [Json], bound: &[bool]) {
     let digests: BTreeMap<Key, Digest> = objects
         .iter()
@@ -52,12 +50,12 @@ fn namespace(object: &Json) -> &str {
 
 fn key(object: &Json) -> Option<Key> {
     let kind = kind_of(object);
-    let word = ["ConfigMap", "Secret"].into_iter().find(|word| kind.is("", word))?;
+    let kind_name = ["ConfigMap", "Secret"].into_iter().find(|kind_name| kind.is("", kind_name))?;
     let name = object.pointer("/metadata/name")?.as_str()?;
-    Some((word, namespace(object).to_owned(), name.to_owned()))
+    Some((kind_name, namespace(object).to_owned(), name.to_owned()))
 }
 
-// Only what pods can read: a new label restarts nothing.
+// Covers only the data that pods can read, so a label change restarts nothing.
 fn content(object: &Json) -> Digest {
     let parts: Vec<Vec<u8>> = ["data", "binaryData", "stringData"]
         .iter()
@@ -68,7 +66,7 @@ fn content(object: &Json) -> Digest {
 
 fn is_workload(object: &Json) -> bool {
     let kind = kind_of(object);
-    ["Deployment", "StatefulSet", "DaemonSet"].iter().any(|word| kind.is("apps", word))
+    ["Deployment", "StatefulSet", "DaemonSet"].iter().any(|kind_name| kind.is("apps", kind_name))
 }
 
 fn list<'a>(value: &'a Json, field: &str) -> impl Iterator<Item = &'a Json> {
@@ -107,7 +105,7 @@ fn uses(object: &Json) -> Vec<Key> {
     found
 }
 
-// A template whose metadata is no map is left for the API server to refuse.
+// If the template's metadata is not a map, it is left for the API server to reject.
 fn annotate(object: &mut Json, digest: &str) {
     fn map<'a>(value: &'a mut Json, field: &str) -> Option<&'a mut Json> {
         let member = value.as_object_mut()?.entry(field).or_insert(Json::Null);

@@ -1,4 +1,4 @@
-//! CEL within bounds: what may be written, how deep it nests, and how many steps its loops take.
+//! Compiles and evaluates CEL with limits on the available functions, nesting depth, loop steps and allocation.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -12,14 +12,14 @@ use serde_json::Value as Json;
 use super::value;
 use crate::limits;
 
-/// The variable that an expression is over.
+/// The variable that contains the object being checked.
 const OBJECT: &str = "object";
-/// Called before each step of a loop; no text can name it.
+/// Called before each loop iteration. The `@` keeps expressions from calling it.
 const STEP: &str = "@step";
-/// What `+` becomes, so that what it makes counts; no text can name it.
+/// Replaces `+` so that its allocations are counted. The `@` keeps expressions from calling it.
 const ADD: &str = "@add";
-/// Functions that may be called, beside operators and the macros `has`, `all`, `exists`,
-/// `exists_one`, `map` and `filter`.
+/// The allowed functions, in addition to operators and the macros `has`, `all`, `exists`, `exists_one`, `map` and
+/// `filter`.
 const FUNCTIONS: [&str; 11] =
     ["bool", "contains", "double", "dyn", "endsWith", "int", "size", "startsWith", "string", "type", "uint"];
 /// Types that may be named.
@@ -27,71 +27,56 @@ const TYPES: [&str; 10] = ["bool", "bytes", "double", "int", "list", "map", "nul
 
 static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 
-/// A CEL expression over `object` that gives a boolean.
+/// A boolean CEL expression over `object`.
 #[derive(Clone, Debug)]
 pub struct Expression {
     root: IdedExpr,
-    /// What was written, to tell its words from those of an object.
+    /// The source text. Errors mention a key only if it occurs here, so they never reveal object content.
     text: String,
 }
 
-/// Why a text is no expression. It names what is written, never an object.
+/// A compile error. Messages are worded to follow the name of the field that contains the expression.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadExpression {
-    /// Over [`limits::HEALTH_EXPRESSION_BYTES_MAX`].
-    #[error("is {0} bytes, more than {max}; write it shorter", max = limits::HEALTH_EXPRESSION_BYTES_MAX)]
+    #[error("is {0} bytes long, but the limit is {max}; shorten it", max = limits::HEALTH_EXPRESSION_BYTES_MAX)]
     TooLong(usize),
-    /// Over [`limits::HEALTH_EXPRESSION_DEPTH_MAX`].
-    #[error("nests deeper than {max} levels; write it flatter", max = limits::HEALTH_EXPRESSION_DEPTH_MAX)]
+    #[error("is nested more than {max} levels deep; simplify it", max = limits::HEALTH_EXPRESSION_DEPTH_MAX)]
     TooDeep,
-    /// It can't be read.
-    #[error("is no CEL: {0}")]
+    #[error("is not valid CEL: {0}")]
     Syntax(String),
-    /// It names what is not there.
-    #[error("names {0:?}, and there is only `object`")]
+    #[error("uses unknown variable {0:?}; only `object` is available")]
     Unknown(String),
-    /// It calls what is not there.
-    #[error("calls {0:?}, which is not known here; known are {known}", known = FUNCTIONS.join(", "))]
+    #[error("calls unknown function {0:?}; available functions: {known}", known = FUNCTIONS.join(", "))]
     UnknownFunction(String),
-    /// It makes a message, of which there are none.
-    #[error("makes a {0:?}, and no such type is known here")]
+    #[error("constructs unknown type {0:?}")]
     UnknownType(String),
-    /// It can give no boolean.
-    #[error("gives no boolean; compare it with something")]
+    #[error("does not evaluate to a boolean; add a comparison")]
     NoBoolean,
 }
 
-/// Why an expression gave nothing. It names words of the expression, never content of an object.
+/// An evaluation error. It may quote the expression, but never object content.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EvaluationError {
-    /// Over [`limits::HEALTH_STEPS_MAX`].
-    #[error("takes more than {max} steps", max = limits::HEALTH_STEPS_MAX)]
+    #[error("exceeded the limit of {max} loop steps", max = limits::HEALTH_STEPS_MAX)]
     TooManySteps,
-    /// Over [`limits::HEALTH_MADE_BYTES_MAX`].
-    #[error("puts together more than {max} bytes of texts and lists", max = limits::HEALTH_MADE_BYTES_MAX)]
+    #[error("concatenated more than {max} bytes of strings and lists", max = limits::HEALTH_MADE_BYTES_MAX)]
     TooMuchMade,
-    /// It gave something else.
-    #[error("gave no boolean")]
+    #[error("result is not a boolean")]
     NoBoolean,
-    /// A field that the expression names is not there.
-    #[error("there is no field {0:?}")]
+    #[error("field {0:?} does not exist")]
     NoField(String),
-    /// A value is of another type than the expression takes it for, or out of bounds.
+    /// A value has the wrong type or is out of range.
     #[error("{0}")]
     Misfit(&'static str),
 }
 
 impl Expression {
-    /// Reads an expression.
-    ///
-    /// # Errors
-    /// Why it can't be one.
     pub fn compile(text: &str) -> Result<Self, BadExpression> {
         if text.len() > limits::HEALTH_EXPRESSION_BYTES_MAX {
             return Err(BadExpression::TooLong(text.len()));
         }
         check_nesting(text)?;
-        // The parser is another's, and what it reads is anybody's.
+        // The parser is third-party code and its input is untrusted.
         let parsed = std::panic::catch_unwind(|| {
             Parser::default().max_recursion_depth(limits::HEALTH_EXPRESSION_DEPTH_MAX as u16).parse(text)
         });
@@ -99,9 +84,9 @@ impl Expression {
             Ok(Ok(root)) => root,
             Ok(Err(errors)) => {
                 let first = errors.errors.first().map(|error| format!("column {}: {}", error.pos.1 + 1, error.msg));
-                return Err(BadExpression::Syntax(first.unwrap_or_else(|| "it can't be read".into())));
+                return Err(BadExpression::Syntax(first.unwrap_or_else(|| "syntax error".into())));
             }
-            Err(_) => return Err(BadExpression::Syntax("it can't be read".into())),
+            Err(_) => return Err(BadExpression::Syntax("syntax error".into())),
         };
         prepare(&mut root, limits::HEALTH_EXPRESSION_DEPTH_MAX, &mut vec![OBJECT.to_owned()])?;
         match &root.expr {
@@ -114,70 +99,67 @@ impl Expression {
         Ok(Self { root, text: text.to_owned() })
     }
 
-    /// Whether it holds of an object.
-    ///
-    /// # Errors
-    /// It gives nothing for this object, or takes too long.
+    /// Evaluates the expression against an object.
     pub fn holds(&self, object: &Json) -> Result<bool, EvaluationError> {
-        // A step may look at all of the object, so that a large one leaves fewer of them.
+        // One step may read the whole object, so larger objects get fewer steps.
         let steps = (limits::HEALTH_WORK_BYTES_MAX / value::bytes(object).max(1)).min(limits::HEALTH_STEPS_MAX);
         let left = Arc::new(AtomicUsize::new(steps));
-        let made = Arc::new(AtomicUsize::new(limits::HEALTH_MADE_BYTES_MAX));
+        let bytes_left = Arc::new(AtomicUsize::new(limits::HEALTH_MADE_BYTES_MAX));
         let mut context = Context::with_env(Arc::clone(&ENVIRONMENT));
         let steps = Arc::clone(&left);
         let step =
             move || take(&steps, 1).ok_or_else(|| ExecutionError::function_error(STEP, "too many")).map(|()| true);
-        let (room, steps) = (Arc::clone(&made), Arc::clone(&left));
-        let add = move |one: Value, other: Value| {
-            if take(&room, length(&one) + length(&other)).is_none() {
-                // Whatever passes over this error, the next step does not.
-                room.store(0, Ordering::Relaxed);
+        let (byte_budget, steps) = (Arc::clone(&bytes_left), Arc::clone(&left));
+        let add = move |item: Value, other: Value| {
+            if take(&byte_budget, length(&item) + length(&other)).is_none() {
+                // Even if an operator swallows this error, the next step fails.
+                byte_budget.store(0, Ordering::Relaxed);
                 steps.store(0, Ordering::Relaxed);
                 return Err(ExecutionError::function_error(ADD, "too much"));
             }
-            one + other
+            item + other
         };
-        // The names are nobody else's.
+        // Registration cannot fail, because no other function has these names.
         let _ = context.add_function(STEP, step);
         let _ = context.add_function(ADD, add);
         context.add_variable_as_val(OBJECT, value::of(object));
-        let given = Value::resolve_val(&self.root, &context);
-        // Operators may pass over an error; this one is never passed over.
-        if made.load(Ordering::Relaxed) == 0 {
+        let result = Value::resolve_val(&self.root, &context);
+        // `||` and `&&` can swallow errors, so check the budgets directly.
+        if bytes_left.load(Ordering::Relaxed) == 0 {
             return Err(EvaluationError::TooMuchMade);
         }
         if left.load(Ordering::Relaxed) == 0 {
             return Err(EvaluationError::TooManySteps);
         }
-        match given {
+        match result {
             Ok(value) => value.downcast_ref::<CelBool>().map(|value| *value.inner()).ok_or(EvaluationError::NoBoolean),
             Err(error) => Err(self.explain(&error)),
         }
     }
 
-    /// The error in words that tell nothing of the object.
+    /// Converts an error without revealing object content.
     fn explain(&self, error: &ExecutionError) -> EvaluationError {
         match error {
             ExecutionError::NoSuchKey(key) if self.text.contains(key.as_str()) => {
                 EvaluationError::NoField(key.as_ref().clone())
             }
-            ExecutionError::NoSuchKey(_) => EvaluationError::Misfit("a key is not there"),
-            ExecutionError::IndexOutOfBounds(_) => EvaluationError::Misfit("an index is out of bounds"),
+            ExecutionError::NoSuchKey(_) => EvaluationError::Misfit("map key does not exist"),
+            ExecutionError::IndexOutOfBounds(_) => EvaluationError::Misfit("index out of bounds"),
             ExecutionError::DivisionByZero(_) | ExecutionError::RemainderByZero(_) => {
-                EvaluationError::Misfit("something is divided by zero")
+                EvaluationError::Misfit("division by zero")
             }
-            ExecutionError::Overflow(..) => EvaluationError::Misfit("a number does not fit"),
-            _ => EvaluationError::Misfit("a value is of another type than it is taken for"),
+            ExecutionError::Overflow(..) => EvaluationError::Misfit("numeric overflow"),
+            _ => EvaluationError::Misfit("a value has an unexpected type"),
         }
     }
 }
 
-/// Takes so much of what is left; `None` where less is.
-fn take(left: &AtomicUsize, wanted: usize) -> Option<()> {
-    left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(wanted)).ok().map(drop)
+/// Subtracts `amount` from a budget; `None` if too little is left.
+fn take(left: &AtomicUsize, amount: usize) -> Option<()> {
+    left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(amount)).ok().map(drop)
 }
 
-/// What of a value `+` copies, in bytes; nothing of a number.
+/// The number of bytes that `+` copies for a value; 0 for numbers.
 fn length(value: &Value) -> usize {
     match value {
         Value::String(text) => text.len(),
@@ -188,11 +170,11 @@ fn length(value: &Value) -> usize {
     }
 }
 
-/// Counts brackets before anything recursive sees the text.
+/// Limits bracket depth before the recursive parser sees the text.
 fn check_nesting(text: &str) -> Result<(), BadExpression> {
     let mut depth = 0_usize;
-    for one in text.bytes() {
-        match one {
+    for item in text.bytes() {
+        match item {
             b'(' | b'[' | b'{' => depth += 1,
             b')' | b']' | b'}' => depth = depth.saturating_sub(1),
             _ => {}
@@ -204,7 +186,7 @@ fn check_nesting(text: &str) -> Result<(), BadExpression> {
     Ok(())
 }
 
-/// Checks an expression and has its loops count their steps. `names`: variables in scope.
+/// Validates an expression and instruments its loops to count steps. `names` are the variables in scope.
 fn prepare(node: &mut IdedExpr, depth: usize, names: &mut Vec<String>) -> Result<(), BadExpression> {
     let depth = depth.checked_sub(1).ok_or(BadExpression::TooDeep)?;
     match &mut node.expr {
@@ -216,7 +198,7 @@ fn prepare(node: &mut IdedExpr, depth: usize, names: &mut Vec<String>) -> Result
         }
         Expr::Select(select) => prepare(&mut select.operand, depth, names),
         Expr::Call(call) => prepare_call(call, depth, names),
-        Expr::List(list) => list.elements.iter_mut().try_for_each(|one| prepare(one, depth, names)),
+        Expr::List(list) => list.elements.iter_mut().try_for_each(|item| prepare(item, depth, names)),
         Expr::Map(map) => map.entries.iter_mut().try_for_each(|entry| match &mut entry.expr {
             EntryExpr::MapEntry(entry) => {
                 prepare(&mut entry.key, depth, names)?;
@@ -224,47 +206,47 @@ fn prepare(node: &mut IdedExpr, depth: usize, names: &mut Vec<String>) -> Result
             }
             EntryExpr::StructField(_) => Err(BadExpression::UnknownType(String::new())),
         }),
-        Expr::Struct(made) => Err(BadExpression::UnknownType(made.type_name.clone())),
-        Expr::Comprehension(one) => prepare_loop(one, depth, names),
+        Expr::Struct(bytes_left) => Err(BadExpression::UnknownType(bytes_left.type_name.clone())),
+        Expr::Comprehension(item) => prepare_loop(item, depth, names),
     }
 }
 
 fn prepare_call(call: &mut CallExpr, depth: usize, names: &mut Vec<String>) -> Result<(), BadExpression> {
-    let is_operator = call.func_name.contains(|one: char| !one.is_ascii_alphanumeric() && !matches!(one, '_' | '.'));
+    let is_operator = call.func_name.contains(|item: char| !item.is_ascii_alphanumeric() && !matches!(item, '_' | '.'));
     if !is_operator && !FUNCTIONS.contains(&call.func_name.as_str()) {
         return Err(BadExpression::UnknownFunction(call.func_name.clone()));
     }
     if let Some(target) = &mut call.target {
         prepare(target, depth, names)?;
     }
-    call.args.iter_mut().try_for_each(|one| prepare(one, depth, names))?;
-    // A loop's own list is appended to in place.
-    let is_loops = |node: &IdedExpr| matches!(&node.expr, Expr::Ident(name) if name.starts_with('@'));
-    if call.func_name == operators::ADD && !call.args.first().is_some_and(is_loops) {
+    call.args.iter_mut().try_for_each(|item| prepare(item, depth, names))?;
+    // A loop's accumulator is appended to in place, so it is not counted.
+    let is_accumulator = |node: &IdedExpr| matches!(&node.expr, Expr::Ident(name) if name.starts_with('@'));
+    if call.func_name == operators::ADD && !call.args.first().is_some_and(is_accumulator) {
         call.func_name = ADD.to_owned();
     }
     Ok(())
 }
 
-fn prepare_loop(one: &mut ComprehensionExpr, depth: usize, names: &mut Vec<String>) -> Result<(), BadExpression> {
-    prepare(&mut one.iter_range, depth, names)?;
-    prepare(&mut one.accu_init, depth, names)?;
+fn prepare_loop(item: &mut ComprehensionExpr, depth: usize, names: &mut Vec<String>) -> Result<(), BadExpression> {
+    prepare(&mut item.iter_range, depth, names)?;
+    prepare(&mut item.accu_init, depth, names)?;
     let outside = names.len();
-    names.extend([one.iter_var.clone(), one.accu_var.clone()]);
-    names.extend(one.iter_var2.clone());
-    prepare(&mut one.loop_cond, depth, names)?;
-    prepare(&mut one.loop_step, depth, names)?;
-    prepare(&mut one.result, depth, names)?;
+    names.extend([item.iter_var.clone(), item.accu_var.clone()]);
+    names.extend(item.iter_var2.clone());
+    prepare(&mut item.loop_cond, depth, names)?;
+    prepare(&mut item.loop_step, depth, names)?;
+    prepare(&mut item.result, depth, names)?;
     names.truncate(outside);
-    // `map` and `filter` append in place as long as their condition stays the literal that it is:
-    // what they append, or their guard, counts instead.
-    let appended = appended(&mut one.loop_step).filter(|_| matches!(one.loop_cond.expr, Expr::Literal(_)));
-    let counted = appended.unwrap_or(&mut one.loop_cond);
+    // `map` and `filter` append in place only while their loop condition remains a literal, so count steps in the
+    // appended element or its guard instead.
+    let appended = appended(&mut item.loop_step).filter(|_| matches!(item.loop_cond.expr, Expr::Literal(_)));
+    let counted = appended.unwrap_or(&mut item.loop_cond);
     count(counted);
     Ok(())
 }
 
-/// The part of a loop that is worked out at each step where a loop appends to a list.
+/// For a loop that appends to a list, the subexpression that is evaluated in every iteration.
 fn appended(step: &mut IdedExpr) -> Option<&mut IdedExpr> {
     let Expr::Call(call) = &mut step.expr else { return None };
     if call.func_name == operators::CONDITIONAL {
@@ -287,8 +269,7 @@ fn is_list(node: Option<&IdedExpr>) -> bool {
     node.is_some_and(|node| matches!(node.expr, Expr::List(_)))
 }
 
-/// `x` becomes `@step() ? x : x's nothing`: the condition is never false, and an error of it ends
-/// the loop.
+/// Rewrites `x` to `@step() ? x : null`. The condition is never false, and its error ends the loop.
 fn count(node: &mut IdedExpr) {
     let inner = std::mem::take(node);
     let id = inner.id;

@@ -1,4 +1,4 @@
-//! What an expression may say, what it gives, and that none can crash or hang.
+//! Tests CEL syntax, results and resource limits, and the object selectors of health checks.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use serde_json::json;
@@ -23,7 +23,7 @@ fn holds(text: &str) -> Result<bool, EvaluationError> {
 }
 
 #[test]
-fn expressions_hold_or_not() {
+fn evaluates_supported_expressions() {
     for text in [
         "true",
         "object.status.conditions.exists(c, c.type == 'Ready' && c.status == 'True')",
@@ -48,21 +48,21 @@ fn expressions_hold_or_not() {
 }
 
 #[test]
-fn what_is_no_expression_is_told_when_it_is_read() {
-    for (text, said) in [
-        ("", "is no CEL"),
-        ("object.status.", "is no CEL: column"),
-        ("objct.status", "names \"objct\", and there is only `object`"),
-        ("object.x.all(y, z)", "names \"z\""),
-        ("now() > 1", "calls \"now\", which is not known here; known are bool, contains"),
-        ("object.name.matches('a+')", "calls \"matches\""),
-        ("optional.of(1) == 1", "names \"optional\"|calls \"optional.of\"|calls \"of\""),
-        ("google.protobuf.Duration{}", "no such type"),
-        ("'yes'", "gives no boolean"),
-        ("[true]", "gives no boolean"),
+fn rejects_invalid_expressions_at_compile_time() {
+    for (text, message) in [
+        ("", "is not valid CEL"),
+        ("object.status.", "is not valid CEL: column"),
+        ("objct.status", "unknown variable \"objct\"; only `object` is available"),
+        ("object.x.all(y, z)", "unknown variable \"z\""),
+        ("now() > 1", "unknown function \"now\"; available functions: bool, contains"),
+        ("object.name.matches('a+')", "unknown function \"matches\""),
+        ("optional.of(1) == 1", "variable \"optional\"|function \"optional.of\"|function \"of\""),
+        ("google.protobuf.Duration{}", "unknown type"),
+        ("'yes'", "does not evaluate to a boolean"),
+        ("[true]", "does not evaluate to a boolean"),
     ] {
         let error = Expression::compile(text).unwrap_err().to_string();
-        assert!(said.split('|').any(|said| error.contains(said)), "{text}: {error}");
+        assert!(message.split('|').any(|message| error.contains(message)), "{text}: {error}");
     }
     let long = format!("'{}' == ''", "x".repeat(limits::HEALTH_EXPRESSION_BYTES_MAX));
     assert!(matches!(Expression::compile(&long), Err(BadExpression::TooLong(_))));
@@ -70,18 +70,18 @@ fn what_is_no_expression_is_told_when_it_is_read() {
 
 #[test]
 fn errors_name_fields_and_never_content() {
-    assert_eq!(holds("object.status.error == ''").unwrap_err().to_string(), "there is no field \"error\"");
+    assert_eq!(holds("object.status.error == ''").unwrap_err().to_string(), "field \"error\" does not exist");
     // The key comes from the object.
-    assert_eq!(holds("object.spec[object.status.phase] == 1").unwrap_err().to_string(), "a key is not there");
+    assert_eq!(holds("object.spec[object.status.phase] == 1").unwrap_err().to_string(), "map key does not exist");
     assert_eq!(holds("object.status.phase"), Err(EvaluationError::NoBoolean));
     for text in ["object.status.phase > 3", "object.status.phase.all(x, true)", "object.status.conditions[9] == 1"] {
-        let said = holds(text).unwrap_err().to_string();
-        assert!(!said.contains("Running"), "{text}: {said}");
+        let message = holds(text).unwrap_err().to_string();
+        assert!(!message.contains("Running"), "{text}: {message}");
     }
 }
 
 #[test]
-fn loops_end_at_a_stated_limit() {
+fn limits_loop_steps() {
     let items = format!("[{}]", vec!["1"; 80].join(","));
     let nested = |inner: &str, each: &str| {
         (0..2).fold(inner.to_owned(), |inner, n| each.replace('#', &n.to_string()).replace("INNER", &inner))
@@ -96,7 +96,7 @@ fn loops_end_at_a_stated_limit() {
     ] {
         let text = nested("true", &each);
         assert_eq!(Expression::compile(&text).unwrap().holds(&json!({})), Err(EvaluationError::TooManySteps), "{text}");
-        // Nor may an operator pass over that.
+        // An operator must not swallow the error.
         let text = format!("{text} || true");
         assert_eq!(Expression::compile(&text).unwrap().holds(&json!({})), Err(EvaluationError::TooManySteps));
     }
@@ -105,7 +105,7 @@ fn loops_end_at_a_stated_limit() {
     assert_eq!(holds("object.items.all(x, x == 1)", &long), Ok(true));
     let too_long = json!({"items": vec![1; limits::HEALTH_STEPS_MAX + 1]});
     assert_eq!(holds("object.items.all(x, x == 1)", &too_long), Err(EvaluationError::TooManySteps));
-    // Each step may look at the whole object, so that a large one leaves fewer.
+    // Each step may read the whole object, so a larger object gets fewer steps.
     let large = json!({"items": vec![1; 1_000], "text": "x".repeat(1_000_000)});
     let compared = "object.items.all(x, object.text != 'y')";
     assert_eq!(holds(compared, &large), Err(EvaluationError::TooManySteps));
@@ -113,7 +113,7 @@ fn loops_end_at_a_stated_limit() {
 }
 
 #[test]
-fn what_is_put_together_ends_at_a_stated_limit() {
+fn limits_concatenation() {
     let large = json!({"keys": vec![1; 100], "text": "x".repeat(limits::HEALTH_MADE_BYTES_MAX / 8)});
     let holds = |text: &str| Expression::compile(text).unwrap().holds(&large);
     assert_eq!(holds("size(object.text + 'y') > 1 && object.keys.map(k, k + 1).size() == 100"), Ok(true));
@@ -129,7 +129,7 @@ fn what_is_put_together_ends_at_a_stated_limit() {
 }
 
 #[test]
-fn nesting_of_any_kind_ends_at_a_stated_limit() {
+fn deep_nesting_does_not_overflow_the_stack() {
     let many = limits::HEALTH_EXPRESSION_BYTES_MAX;
     let deepest = limits::HEALTH_EXPRESSION_DEPTH_MAX;
     let of = |n: usize| {
@@ -167,7 +167,7 @@ fn nesting_of_any_kind_ends_at_a_stated_limit() {
         "0x".repeat(many / 2),
         "`".repeat(many),
     ];
-    // On three quarters of the stack of a runtime's threads.
+    // Use three quarters of the stack size of a runtime thread.
     let small = std::thread::Builder::new().stack_size(1536 * 1024);
     let run = small.spawn(move || {
         for text in deep.into_iter().chain(texts) {
@@ -181,7 +181,7 @@ fn nesting_of_any_kind_ends_at_a_stated_limit() {
 
 #[test]
 fn a_check_selects_by_version_kind_name_and_labels() {
-    let rule = |key: &str, is| LabelRule { key: key.into(), is };
+    let rule = |key: &str, expected| LabelRule { key: key.into(), is: expected };
     let check = HealthCheck {
         api_version: "example.com/v1".into(),
         kind: "Database".into(),
@@ -202,7 +202,7 @@ fn a_check_selects_by_version_kind_name_and_labels() {
     let kind = GroupKind::of("example.com/v9", "Database");
     let selects = |object: &Json| check.selects(&kind, object);
     assert!(selects(&ready("True")) && check.may_select(&ready("True")));
-    assert!(selects(&with("/apiVersion", "example.com/v2")), "a cluster shows objects at any version");
+    assert!(selects(&with("/apiVersion", "example.com/v2")), "a cluster may serve objects at any version");
     assert!(!check.may_select(&with("/apiVersion", "example.com/v2")));
     assert!(!check.may_select(&with("/kind", "Table")));
     assert!(!check.selects(&GroupKind::of("example.com/v1", "Table"), &ready("True")));
@@ -215,8 +215,8 @@ fn a_check_selects_by_version_kind_name_and_labels() {
 }
 
 #[test]
-fn globs() {
-    for (glob, name, is) in [
+fn matches_globs() {
+    for (glob, name, expected) in [
         ("*", "", true),
         ("a*", "a", true),
         ("*a", "bba", true),
@@ -228,13 +228,13 @@ fn globs() {
         ("", "a", false),
         ("**", "a", true),
     ] {
-        assert_eq!(glob_matches(glob, name), is, "{glob} {name}");
+        assert_eq!(glob_matches(glob, name), expected, "{glob} {name}");
     }
 }
 
 proptest::proptest! {
     #[test]
-    fn any_text_is_read(text in "[a-c.()\\[\\]{}'?:&|!+<=,0-9 \\n\"\\\\-]{0,60}") {
+    fn arbitrary_text_does_not_panic(text in "[a-c.()\\[\\]{}'?:&|!+<=,0-9 \\n\"\\\\-]{0,60}") {
         if let Ok(expression) = Expression::compile(&text) {
             let _ = expression.holds(&serde_json::json!({"a": 1}));
         }

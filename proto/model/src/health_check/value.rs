@@ -1,11 +1,10 @@
-//! JSON as CEL sees it. Texts are borrowed, so that a value is cheap to copy within an expression. CEL visits the keys
-//! of a map in no order; an expression that depends on one is its author's mistake.
+//! Converts JSON to CEL values. Strings are borrowed, so values are cheap to copy within an expression. CEL iterates
+//! over map keys in no fixed order, and expressions must not depend on one.
 
 use cel::common::types::{CelBool, CelDouble, CelInt, CelList, CelMap, CelMapKey, CelNull, CelString, CelUInt};
 use cel::common::value::Val;
 use serde_json::{Number, Value as Json};
 
-/// The CEL value of a JSON value.
 pub(super) fn of(json: &Json) -> Box<dyn Val + '_> {
     match json {
         Json::Null => Box::new(CelNull),
@@ -22,7 +21,7 @@ pub(super) fn of(json: &Json) -> Box<dyn Val + '_> {
     }
 }
 
-/// How long a JSON value is, roughly, in bytes.
+/// The approximate size of a JSON value, in bytes.
 pub(super) fn bytes(json: &Json) -> usize {
     match json {
         Json::Null | Json::Bool(_) | Json::Number(_) => 8,

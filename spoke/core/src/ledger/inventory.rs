@@ -1,7 +1,7 @@
-//! The inventory of a bundle: every object that it owns in this cluster or is about to make.
+//! A bundle's inventory: the ledger record of every object that the bundle owns in this cluster or is about to create.
 //!
-//! An object enters before it is first applied and leaves once it is seen to be gone (or to be
-//! somebody else's). What is not in here is never deleted.
+//! An object is added before its first apply, and removed once it is observed to be deleted or owned by someone else.
+//! An object that is not in the inventory is never deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,50 +16,50 @@ const VERSION: u32 = 1;
 /// Adds `hooks`. Only bundles with hooks are written in it, so an older spoke can read all others.
 const HOOKS_VERSION: u32 = 2;
 
-/// What is known of one owned object.
+/// The inventory entry of one object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tracked {
     /// API version at which it was last applied.
     pub version: String,
-    /// Its uid; `None` until it was seen or applied.
+    /// `None` until it has been observed or applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uid: Option<String>,
-    /// Digest of the fields that our field manager owned when the API server answered our last
-    /// apply: what differs from it later is drift.
+    /// Digest of the fields that our field manager owned in the response to our last apply. Any later difference is
+    /// drift.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub managed: Option<Digest>,
     /// Digest of the bound object that was last applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied: Option<Digest>,
-    /// The author's stage, for deletion in reverse.
+    /// Its order annotation, so that it can be deleted in reverse order.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub order: i32,
-    /// Of a Job that came to its end as applied and may vanish: whether it succeeded.
+    /// For a finished Job that may be cleaned up: whether it succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished: Option<bool>,
-    /// Digest of what came to its end, as it was bound, marks aside: another incarnation of the fleet's hub runs it no
-    /// second time.
+    /// Digest of the finished Job's bound manifest without owner marks, so that a new incarnation in those marks does
+    /// not run it again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_content: Option<Digest>,
-    /// Whether a status is still waited for, of a custom resource whose controller writes one.
+    /// Whether this custom resource is still waiting for its controller to write a status.
     #[serde(default, skip_serializing_if = "is_not")]
     pub awaits_status: bool,
-    /// What its annotations asked for when it was last applied.
+    /// Its policy at the last apply.
     #[serde(default, skip_serializing_if = "is_default")]
     pub wishes: Wishes,
-    /// Whose it was before it is applied for the first time.
+    /// Its previous owner, until the first apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former: Option<Former>,
 }
 
-/// Whose fields an object has that is being taken over.
+/// The previous owner of an object that is being adopted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Former {
-    /// Of people and their tools.
+    /// Users and their tools, such as kubectl or Helm.
     People,
-    /// Of another bundle, by its full name.
+    /// Another bundle, by full name.
     Bundle(String),
 }
 
@@ -67,23 +67,22 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde asks for a reference")]
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn is_not(flag: &bool) -> bool {
     !*flag
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde asks for a reference")]
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn is_zero(order: &i32) -> bool {
     *order == 0
 }
 
-/// Objects that a bundle let go of, so that what turns up later does not go by a permit that is used up.
+/// The deletions already counted against a permit, so that objects found later cannot reuse it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Spent {
-    /// Digest of the entry whose permit it was.
+    /// Digest of the entry that carried the permit.
     pub under: Digest,
-    /// How many.
     pub count: u64,
 }
 
@@ -98,22 +97,20 @@ pub struct Hooks {
     pub on_delete: Vec<serde_json::Value>,
 }
 
-/// What is durable of one bundle beside its assignment.
+/// A bundle's durable state, apart from its assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inventory {
     /// Whether the bundle was Healthy here at least once.
     pub installed: bool,
-    /// The variant that was last begun.
+    /// The variant whose apply was started last.
     pub variant: Option<Digest>,
-    /// Who applies, reads and deletes; `None`: the spoke itself.
+    /// The service account to impersonate; `None` for the spoke's own.
     pub account: Option<ServiceAccount>,
-    /// What it let go under its present entry.
+    /// The deletions under its current entry.
     pub spent: Spent,
-    /// While it is removed, the bundles that it depended on: its content is gone from the ledger then.
+    /// During removal, the bundles that it depended on. Its variant is no longer in the ledger by then.
     pub depended_on: BTreeSet<String>,
-    /// The state of its hooks.
     pub hooks: Hooks,
-    /// Its objects.
     pub objects: BTreeMap<Identity, Tracked>,
 }
 
@@ -143,7 +140,6 @@ struct Line {
 }
 
 impl Inventory {
-    /// The key of a bundle's record.
     #[must_use]
     pub fn key(bundle: &str) -> String {
         format!("inventory/{bundle}")
@@ -155,7 +151,6 @@ impl Inventory {
         key.strip_prefix("inventory/")
     }
 
-    /// The bytes of the record.
     #[must_use]
     pub fn encode(&self, bundle: &str) -> Vec<u8> {
         let line =
@@ -171,24 +166,21 @@ impl Inventory {
             depended_on: self.depended_on.clone(),
             objects: self.objects.iter().map(line).collect(),
         };
-        // Writing plain structs to memory has no way to fail; an empty record would not decode.
+        // Serializing plain structs to memory cannot fail, and an empty record would not decode.
         serde_json::to_vec(&record).unwrap_or_default()
     }
 
-    /// Reads what [`Inventory::encode`] wrote.
-    ///
-    /// # Errors
-    /// A newer format, another bundle, or bytes that are not what was written.
+    /// Fails if the record has a newer format, belongs to another bundle or is corrupt.
     pub fn decode(bytes: &[u8], bundle: &str) -> Result<Self, Unreadable> {
-        let unreadable = |why: String| {
+        let unreadable = |reason: String| {
             Unreadable::new(format!(
-                "the inventory of bundle {bundle} can't be read ({why}); run the version of the \
-                 spoke that wrote it, or restore the records in namespace drover-system"
+                "cannot read the inventory of bundle {bundle} ({reason}); run the spoke version that wrote it, \
+                     or restore the ledger Secrets in namespace drover-system"
             ))
         };
         let record: Record = serde_json::from_slice(bytes).map_err(|error| unreadable(error.to_string()))?;
         if !(VERSION..=HOOKS_VERSION).contains(&record.version) || record.bundle != bundle {
-            return Err(unreadable(format!("format {} of {}", record.version, record.bundle)));
+            return Err(unreadable(format!("format version {}, bundle {}", record.version, record.bundle)));
         }
         let objects = record.objects.into_iter().map(|line| (line.identity, line.tracked));
         Ok(Self {

@@ -1,7 +1,6 @@
-//! What a bundle consists of: its variant with the body of each object, whole and verified.
+//! Packs: the ledger records that store a bundle's variant together with the verified body of each object.
 //!
-//! A pack is one record of the ledger: a line of JSON (format, bundle, variant, lengths), then the
-//! bodies one after another.
+//! A pack is one line of JSON (format version, bundle, variant, body lengths) followed by the concatenated bodies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +12,7 @@ use crate::ledger::Unreadable;
 
 const VERSION: u32 = 1;
 
-/// A complete variant: every digest in it has its body here.
+/// A variant with the bodies of all of its objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Content {
     digest: Digest,
@@ -31,10 +30,7 @@ struct Head {
 }
 
 impl Content {
-    /// Puts a variant and its bodies together; `body` gives a verified body by its digest.
-    ///
-    /// # Errors
-    /// The first digest without a body.
+    /// Assembles a variant's content. `body` looks up a verified body. Fails with the first digest that has none.
     pub fn new(variant: Variant, mut body: impl FnMut(&Digest) -> Option<Arc<[u8]>>) -> Result<Self, Digest> {
         let mut bodies = BTreeMap::new();
         for digest in &variant.objects {
@@ -51,13 +47,11 @@ impl Content {
         self.digest
     }
 
-    /// The variant.
     #[must_use]
     pub fn variant(&self) -> &Variant {
         &self.variant
     }
 
-    /// A body.
     #[must_use]
     pub fn body(&self, digest: &Digest) -> Option<&Arc<[u8]>> {
         self.bodies.get(digest)
@@ -69,7 +63,6 @@ impl Content {
         format!("bundle/{bundle}/{}", variant.short())
     }
 
-    /// The bytes of its record.
     #[must_use]
     pub fn encode(&self, bundle: &str) -> Vec<u8> {
         let head = Head {
@@ -78,7 +71,7 @@ impl Content {
             variant: self.variant.clone(),
             lengths: self.bodies.values().map(|body| body.len()).collect(),
         };
-        // Writing plain structs to memory has no way to fail; an empty line would not decode.
+        // Serializing plain structs to memory cannot fail, and an empty line would not decode.
         let mut bytes = serde_json::to_vec(&head).unwrap_or_default();
         bytes.push(b'\n');
         for body in self.bodies.values() {
@@ -87,25 +80,23 @@ impl Content {
         bytes
     }
 
-    /// Reads what [`Content::encode`] wrote, and verifies every digest.
-    ///
-    /// # Errors
-    /// Another format, another bundle, or bytes that are not what was written.
+    /// Decodes a pack and verifies every digest. Fails if it has another format, belongs to another bundle or is
+    /// corrupt.
     pub fn decode(bytes: &[u8], bundle: &str) -> Result<Self, Unreadable> {
-        let broken = || Unreadable::new(format!("the pack of bundle {bundle} is damaged"));
-        let line = bytes.iter().position(|byte| *byte == b'\n').ok_or_else(broken)?;
-        let head: Head = serde_json::from_slice(&bytes[..line]).map_err(|_| broken())?;
+        let corrupt = || Unreadable::new(format!("the ledger record with the manifests of bundle {bundle} is corrupt"));
+        let line = bytes.iter().position(|byte| *byte == b'\n').ok_or_else(corrupt)?;
+        let head: Head = serde_json::from_slice(&bytes[..line]).map_err(|_| corrupt())?;
         if head.version != VERSION || head.bundle != bundle {
-            return Err(broken());
+            return Err(corrupt());
         }
         let mut rest = &bytes[line + 1..];
         let mut bodies = BTreeMap::new();
         for length in head.lengths {
-            let (body, next) = rest.split_at_checked(length).ok_or_else(broken)?;
+            let (body, next) = rest.split_at_checked(length).ok_or_else(corrupt)?;
             bodies.insert(Digest::of(body), Arc::<[u8]>::from(body));
             rest = next;
         }
-        Self::new(head.variant, |digest| bodies.get(digest).cloned()).map_err(|_| broken())
+        Self::new(head.variant, |digest| bodies.get(digest).cloned()).map_err(|_| corrupt())
     }
 }
 
@@ -132,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_body_is_noticed() {
+    fn detects_a_corrupt_body() {
         let mut bytes = content().encode("main/web");
         *bytes.last_mut().unwrap() ^= 1;
         assert!(Content::decode(&bytes, "main/web").is_err());
@@ -141,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_body_makes_no_content() {
+    fn rejects_a_missing_body() {
         let variant = Variant { objects: vec![Digest::of(b"x")], ..Variant::default() };
         assert_eq!(Content::new(variant, |_| None), Err(Digest::of(b"x")));
     }

@@ -1,6 +1,8 @@
-//! Hands off for a while: what people told the spoke, or its hub, to leave alone, kept in the ledger's root.
+//! Suspensions, which pause reconciliation of a bundle or the whole cluster. They are stored in the ledger's root
+//! record.
 //!
-//! What was said at the cluster and what the hub says are kept apart: neither ends the other.
+//! Local suspensions and those from the hub are stored separately, and neither side can end the other's. A suspension
+//! never lasts longer than its requested duration.
 
 use std::collections::BTreeMap;
 
@@ -8,83 +10,79 @@ use proto_model::limits;
 pub use proto_model::suspend::CLUSTER;
 use serde::{Deserialize, Serialize};
 
-/// What is suspended, by scope: a full bundle name or [`CLUSTER`].
+/// Suspensions by scope: a full bundle name or [`CLUSTER`].
 pub type Suspensions = BTreeMap<String, Suspension>;
 
-/// One suspension.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Suspension {
-    /// When it ends, in milliseconds since 1970 of the machine's clock.
+    /// The end time, by the spoke's clock.
     pub until_unix_millis: u64,
-    /// How long it was meant to last, in milliseconds: no clock that is set back makes it longer.
+    /// The requested duration. It caps the remaining time if the clock is set back.
     pub span_millis: u64,
-    /// Why, in the words of who asked for it.
     pub reason: String,
-    /// Who asked for it.
+    /// The user who requested it.
     pub by: String,
-    /// The hub's name for it, so that what it says again is not taken for another one; 0: made at the cluster.
+    /// The hub's id for it, which identifies it when the hub sends it again; 0 for a local suspension.
     #[serde(default, skip_serializing_if = "is_local")]
     pub id: u64,
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde asks for a reference")]
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn is_local(id: &u64) -> bool {
     *id == 0
 }
 
-/// Where a suspension was made.
+/// Where a suspension was created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Origin {
-    /// At the cluster.
     Cluster,
-    /// At the hub.
     Hub,
 }
 
 impl Suspension {
-    /// What is left of it, in milliseconds. Where the clock is from before it began, all of its span.
+    /// The remaining time, capped at the full duration if the clock is earlier than the start.
     #[must_use]
     pub fn left_millis(&self, unix_millis: u64) -> u64 {
         self.until_unix_millis.saturating_sub(unix_millis).min(self.span_millis)
     }
 }
 
-/// What somebody wants done about suspensions.
+/// A request to change a local suspension.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// Begin one, or put another in its place.
+    /// Starts a suspension or replaces the existing one.
     Suspend {
-        /// The bundle; `None`: the whole cluster.
+        /// `None` for the whole cluster.
         bundle: Option<String>,
-        /// For how long, in milliseconds, at most `limits::SUSPENSION_SECS_MAX`.
+        /// At most `limits::SUSPENSION_SECS_MAX`.
         span_millis: u64,
-        /// Why, at most `limits::REASON_BYTES_MAX` bytes.
+        /// At most `limits::REASON_BYTES_MAX` bytes.
         reason: String,
-        /// Who asks.
+        /// The user who requests it.
         by: String,
     },
-    /// End one before its time.
+    /// Ends a suspension early.
     Resume {
-        /// The bundle; `None`: the whole cluster.
+        /// `None` for the whole cluster.
         bundle: Option<String>,
     },
 }
 
-/// Why a suspension is not one.
-///
-/// # Errors
-/// The span is nothing or too long, or the texts are.
-pub(crate) fn check(span_millis: u64, reason: &str, by: &str) -> Result<(), String> {
+/// Validates a suspension's duration, reason and user.
+pub(crate) fn check(duration_millis: u64, reason: &str, by: &str) -> Result<(), String> {
     let days = limits::SUSPENSION_SECS_MAX / 86_400;
-    if span_millis == 0 || span_millis > limits::SUSPENSION_SECS_MAX * 1_000 {
-        return Err(format!("a suspension lasts more than nothing and at most {days} days; ask again before it ends"));
+    if duration_millis == 0 || duration_millis > limits::SUSPENSION_SECS_MAX * 1_000 {
+        return Err(format!(
+            "the suspension must be longer than zero and at most {days} days; renew it before it expires if you \
+             need longer"
+        ));
     }
     if reason.len() > limits::REASON_BYTES_MAX || by.len() > limits::REASON_BYTES_MAX {
         return Err(format!("the reason is longer than {} bytes", limits::REASON_BYTES_MAX));
     }
     if reason.chars().chain(by.chars()).any(char::is_control) {
-        return Err("the reason has control characters in it; write it on one line".into());
+        return Err("the reason contains control characters; write it on one line".into());
     }
     Ok(())
 }
@@ -94,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_clock_makes_it_longer_than_its_span() {
+    fn remaining_time_never_exceeds_the_duration() {
         let suspension = Suspension {
             until_unix_millis: 5_000,
             span_millis: 1_000,
@@ -107,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn spans_and_texts_have_limits() {
+    fn validates_duration_and_text() {
         let max = limits::SUSPENSION_SECS_MAX * 1_000;
         assert!(check(1, "", "").is_ok() && check(max, "why", "who").is_ok());
         assert!(check(0, "", "").is_err() && check(max + 1, "", "").is_err());

@@ -1,9 +1,9 @@
-//! What a namespace holds, or what is of a kind, beyond what may go along with it.
+//! Checks whether deleting a Namespace or CRD would also delete objects that Drover does not own.
 //!
-//! Kubernetes deletes everything in a namespace with the namespace, and every object of a kind with
-//! its definition. So neither is deleted while it holds anything that no inventory has, save what
-//! the platform injects there and what objects of inventories own. Shells list and feed a
-//! [`Survey`]; this is the one place that judges.
+//! Kubernetes deletes a Namespace's contents with it, and a CRD's custom resources with it. Neither is deleted while it
+//! contains an object that is in no inventory, except for objects that the platform injects and dependents of
+//! inventoried objects. Cluster backends list the objects and feed them to a [`ContentsScan`]; the decision is made
+//! only here.
 
 mod injected;
 
@@ -15,47 +15,44 @@ use serde_json::Value as Json;
 
 use injected::Origin;
 
-/// What is in the way of deleting a namespace or a definition; empty where nothing is.
+/// The obstacles to deleting a Namespace or CRD.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contents {
-    /// The first few objects that are nobody's here.
+    /// The first few objects that Drover does not own.
     pub foreign: Vec<Identity>,
-    /// The first few kinds that could not be listed, and why: what can't be seen counts as there.
+    /// The first few kinds that could not be listed, with the reason. These block the deletion too.
     pub unlisted: Vec<(GroupKind, String)>,
-    /// There is too much to tell whose it is.
+    /// There were too many objects to check.
     pub is_too_full: bool,
 }
 
 impl Contents {
-    /// Whether nothing is in the way.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.foreign.is_empty() && self.unlisted.is_empty() && !self.is_too_full
     }
 
-    /// What is in the way, for people.
+    /// Describes the obstacle, worded to follow the object's name.
     #[must_use]
     pub fn say(&self) -> String {
-        if let Some(((kind, why), _)) = self.unlisted.split_first()
+        if let Some(((kind, reason), _)) = self.unlisted.split_first()
             && self.foreign.is_empty()
         {
-            return format!("may hold objects that are not in the inventory: kind {kind} can't be listed ({why})");
+            return format!("may contain objects that Drover does not manage: cannot list kind {kind} ({reason})");
         }
         if self.foreign.is_empty() {
             let max = limits::CONTENTS_OBJECTS_MAX;
-            return format!("holds more than {max} objects, too many to tell whose they are; delete them first");
+            return format!("contains more than {max} objects, too many to check their ownership; delete them first");
         }
-        let named: Vec<String> = self.foreign.iter().map(ToString::to_string).collect();
-        format!("holds objects that are not in the inventory: {}; delete or move them first", named.join(", "))
+        let names: Vec<String> = self.foreign.iter().map(ToString::to_string).collect();
+        format!("contains objects that Drover does not manage: {}; delete or move them first", names.join(", "))
     }
 }
 
-/// One object in a list, as far as it matters here.
+/// The relevant metadata of one listed object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Which object.
     pub identity: Identity,
-    /// Its uid.
     pub uid: String,
     /// uids of its owners, from `metadata.ownerReferences`.
     pub owners: Vec<String>,
@@ -63,7 +60,6 @@ pub struct Member {
 }
 
 impl Member {
-    /// Reads the metadata of an object of a kind.
     #[must_use]
     pub fn read(kind: &GroupKind, metadata: &Json) -> Self {
         let text = |of: &Json, key: &str| of.get(key).and_then(Json::as_str).unwrap_or_default().to_owned();
@@ -79,13 +75,13 @@ impl Member {
     }
 }
 
-/// Tells foreign objects from others, one after another.
+/// Classifies listed objects as foreign or safe to delete. They may arrive in any order.
 #[derive(Debug)]
 pub struct Survey {
     inventoried: Arc<BTreeSet<String>>,
-    /// uids of what inventoried objects own.
+    /// uids of the direct and indirect dependents of inventoried objects.
     owned: BTreeSet<String>,
-    /// Objects whose owners were not seen yet, by uid.
+    /// Objects whose owners have not been seen yet, by uid.
     kin: BTreeMap<String, Member>,
     /// Service accounts and role bindings that may be deleted with the namespace.
     anchors: BTreeSet<Identity>,
@@ -96,7 +92,7 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// Begins; `inventoried` are the uids of all objects in inventories.
+    /// `inventoried` contains the uids of all objects in all inventories.
     #[must_use]
     pub fn new(inventoried: Arc<BTreeSet<String>>) -> Self {
         Self {
@@ -110,7 +106,6 @@ impl Survey {
         }
     }
 
-    /// Takes in one object.
     pub fn see(&mut self, member: Member) {
         self.seen += 1;
         if self.seen > limits::CONTENTS_OBJECTS_MAX {
@@ -156,26 +151,24 @@ impl Survey {
         }
     }
 
-    /// Takes in that a kind can't be listed.
-    pub fn cannot_list(&mut self, kind: GroupKind, why: impl Into<String>) {
+    pub fn cannot_list(&mut self, kind: GroupKind, reason: impl Into<String>) {
         if self.contents.unlisted.len() < limits::CONTENTS_NAMED_MAX {
-            self.contents.unlisted.push((kind, why.into()));
+            self.contents.unlisted.push((kind, reason.into()));
         }
     }
 
-    /// Whether nothing more need be listed.
+    /// Whether deletion is already blocked, so that listing can stop.
     #[must_use]
     pub fn is_decided(&self) -> bool {
         !self.contents.foreign.is_empty() || self.contents.is_too_full
     }
 
-    /// What is in the way.
     #[must_use]
     pub fn finish(mut self) -> Contents {
         self.resolve_companions();
         loop {
             let owned: Vec<String> =
-                self.kin.values().filter(|one| self.is_owned(one)).map(|one| one.uid.clone()).collect();
+                self.kin.values().filter(|object| self.is_owned(object)).map(|object| object.uid.clone()).collect();
             if owned.is_empty() {
                 break;
             }
@@ -194,7 +187,7 @@ impl Survey {
         }
     }
 
-    // Kubernetes collects an object only once all its owners are gone.
+    // Kubernetes garbage-collects an object only when all of its owners are gone.
     fn is_owned(&self, member: &Member) -> bool {
         member.owners.iter().all(|uid| self.inventoried.contains(uid) || self.owned.contains(uid))
     }
@@ -215,19 +208,19 @@ mod tests {
 
     fn survey(members: &[Member]) -> Contents {
         let inventoried = ["uid-ours".to_owned(), "uid-also".to_owned()];
-        let mut survey = Survey::new(Arc::new(inventoried.into()));
-        members.iter().cloned().for_each(|one| survey.see(one));
-        survey.finish()
+        let mut scan = Survey::new(Arc::new(inventoried.into()));
+        members.iter().cloned().for_each(|object| scan.see(object));
+        scan.finish()
     }
 
     #[test]
-    fn what_kubernetes_puts_there_and_what_is_ours_does_not_count() {
+    fn injected_and_owned_objects_do_not_block_deletion() {
         let contents = survey(&[
             member("ServiceAccount", "default", &[]),
             member("ConfigMap", "kube-root-ca.crt", &[]),
             member("Event", "anything", &[]),
             member("ConfigMap", "ours", &[]),
-            // Told in any order: a Pod before the ReplicaSet that owns it.
+            // Order does not matter: this Pod is listed before its ReplicaSet.
             member("Pod", "pod", &["uid-set"]),
             member("ReplicaSet", "set", &["uid-ours"]),
             member("Lease", "both", &["uid-ours", "uid-also"]),
@@ -243,29 +236,29 @@ mod tests {
         assert_eq!(contents.foreign.len(), limits::CONTENTS_NAMED_MAX);
         assert_eq!(
             contents.say(),
-            "holds objects that are not in the inventory: ConfigMap shop/a, ConfigMap shop/b, ConfigMap shop/c; \
-             delete or move them first"
+            "contains objects that Drover does not manage: ConfigMap shop/a, ConfigMap shop/b, ConfigMap \
+                 shop/c; delete or move them first"
         );
-        for one in [
+        for object in [
             member("ServiceAccount", "deployer", &[]),
             member("Secret", "default", &[]),
             member("Pod", "of-theirs", &["uid-theirs"]),
             member("Pod", "of-both", &["uid-ours", "uid-theirs"]),
         ] {
-            assert_eq!(survey(std::slice::from_ref(&one)).foreign, [one.identity]);
+            assert_eq!(survey(std::slice::from_ref(&object)).foreign, [object.identity]);
         }
     }
 
     #[test]
-    fn what_cannot_be_listed_or_counted_counts_as_there() {
-        let mut blind = Survey::new(Arc::default());
-        blind.cannot_list(GroupKind::of("example.com/v1", "Widget"), "forbidden");
-        assert!(!blind.is_decided(), "a foreign object would tell more");
-        let contents = blind.finish();
+    fn unlistable_kinds_and_too_many_objects_block_deletion() {
+        let mut scan = Survey::new(Arc::default());
+        scan.cannot_list(GroupKind::of("example.com/v1", "Widget"), "forbidden");
+        assert!(!scan.is_decided(), "listing continues, to find a foreign object to name");
+        let contents = scan.finish();
         assert!(!contents.is_empty());
         assert_eq!(
             contents.say(),
-            "may hold objects that are not in the inventory: kind Widget.example.com can't be listed (forbidden)"
+            "may contain objects that Drover does not manage: cannot list kind Widget.example.com (forbidden)"
         );
         let all: Vec<Member> =
             (0..=limits::CONTENTS_OBJECTS_MAX).map(|n| member("Pod", &n.to_string(), &["uid-ours"])).collect();

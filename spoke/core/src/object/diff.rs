@@ -1,7 +1,7 @@
-//! What needs applying: the bound object against what was last applied and what is live.
+//! Decides whether an object must be applied, by comparing its desired, last applied and live states.
 //!
-//! Drift is our field manager's set of fields differing from the set that the API server answered
-//! our last apply with; nothing is asked or written to find it.
+//! An object has drifted when the fields owned by our field manager differ from those in the response to our last
+//! apply. Detecting drift therefore needs no extra requests.
 
 use proto_model::Digest;
 use proto_model::annotations::Prune;
@@ -10,36 +10,33 @@ use crate::ledger::inventory::Tracked;
 use crate::object::health::{self, Assessment, Checks};
 use crate::port::{FieldPath, Live, OWNER_LABEL};
 
-/// What is known of a live object.
+/// The last observed state of a live object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Sight {
-    /// Nothing yet: the watch has not told.
+    /// The watch has not reported the object yet.
     #[default]
     Unknown,
-    /// It is not there.
     Absent,
-    /// It is there and not ours.
+    /// The object exists, but this bundle does not own it.
     Foreign,
-    /// It is there.
     Live(Seen),
 }
 
-/// What was seen of a live object.
+/// A summary of a live object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// Its uid.
     pub uid: String,
-    /// Its resourceVersion, as a number; 0 where it is none.
+    /// The resourceVersion as a number; 0 if it is not numeric.
     pub resource_version: u64,
     /// Digest of the fields that our field manager owns.
     pub managed: Option<Digest>,
-    /// Whether it is being deleted, and for which finalizers that waits.
+    /// If the object is being deleted, its remaining finalizers.
     pub deleting: Option<Vec<String>>,
-    /// Whether somebody asked, on the object, that hands are kept off it.
+    /// Whether an annotation on the object disables reconciliation.
     pub hands_off: bool,
-    /// Whether something that scales set its replicas.
+    /// Whether an autoscaler set its replicas.
     pub scaled: bool,
-    /// Whether a tool of people owns fields that a bundle owns as well.
+    /// Whether a user's tool, such as kubectl, shares ownership of fields with a bundle.
     pub joint: bool,
     /// Whether a bundle owns `spec.replicas`.
     pub owns_replicas: bool,
@@ -47,17 +44,16 @@ pub struct Seen {
     pub manual_fields: Vec<FieldPath>,
     /// The hook run that created it.
     pub hook_run: Option<String>,
-    /// Whether its annotations ask that it stays.
+    /// Whether its annotations exclude it from pruning.
     pub is_kept: bool,
-    /// Whether it lacks the label by which watches find it.
+    /// Whether it lacks the owner label, which watches select on.
     pub is_unlabelled: bool,
-    /// How it is doing.
     pub assessment: Assessment,
 }
 
 impl Seen {
-    /// What a live object shows to the bundle with this field manager. Where only metadata was
-    /// read of a kind whose health lies in its status, `before` is kept if it is the same version.
+    /// Summarizes a live object for the bundle with this field manager. If only metadata was read but health depends on
+    /// the status, the assessment in `before` is reused as long as the resourceVersion is the same.
     #[must_use]
     pub fn of(live: &Live, manager: &str, before: &Sight, checks: &Checks) -> Self {
         let resource_version = live.resource_version.parse().unwrap_or(0);
@@ -73,7 +69,7 @@ impl Seen {
             (None, Sight::Live(seen)) if seen.uid == live.uid && seen.resource_version == resource_version => {
                 seen.assessment.clone()
             }
-            (None, _) => Assessment::unknown("its status was not seen yet"),
+            (None, _) => Assessment::unknown("status has not been read yet"),
         };
         Self {
             uid: live.uid.clone(),
@@ -93,43 +89,41 @@ impl Seen {
     }
 }
 
-/// Why an object is applied.
+/// The reason to apply an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Why {
-    /// It was never applied, or with other content.
+    /// It was never applied, or its desired content changed.
     Content,
-    /// A field of ours was changed by somebody else.
+    /// Another client changed one of our fields.
     Drifted,
-    /// It is gone.
+    /// It was deleted.
     Missing,
 }
 
-/// What an object needs.
+/// The next action for an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nothing: it is as it was applied.
+    /// None: it matches the last apply.
     Settled,
-    /// Nothing yet: what was applied was not seen since the start.
+    /// None yet: it was applied, but has not been observed since the spoke started.
     Unseen,
-    /// A look at the live object.
+    /// Read the live object.
     Look,
-    /// An apply.
     Apply(Why),
-    /// It is being deleted: it must be gone first.
+    /// Wait for its deletion to finish.
     Going,
 }
 
-/// What an object needs. `bound` is the digest of what it should be, `look` that something
-/// happened which only a look can tell.
+/// Chooses the next action. `bound` is the digest of the desired object, and `needs_get` forces a fresh read.
 #[must_use]
-pub fn verdict(bound: Digest, tracked: &Tracked, sight: &Sight, look: bool) -> Verdict {
-    if look {
+pub fn verdict(bound: Digest, tracked: &Tracked, observed: &Sight, needs_get: bool) -> Verdict {
+    if needs_get {
         return Verdict::Look;
     }
     let is_applied = tracked.applied == Some(bound);
-    match sight {
+    match observed {
         Sight::Foreign => Verdict::Look,
-        // Whose it is comes first: of what is not in the inventory no watch tells that it has gone.
+        // Establish ownership first: no watch reports the deletion of an object that is not in the inventory.
         Sight::Live(_) if tracked.uid.is_none() => Verdict::Look,
         Sight::Live(seen) if seen.deleting.is_some() => Verdict::Going,
         Sight::Live(_) if !is_applied => Verdict::Apply(Why::Content),
@@ -138,10 +132,10 @@ pub fn verdict(bound: Digest, tracked: &Tracked, sight: &Sight, look: bool) -> V
         }
         Sight::Live(_) => Verdict::Settled,
         Sight::Absent if !is_applied => Verdict::Apply(Why::Content),
-        // A Job that has come to its end may be cleaned away.
+        // A finished Job may have been cleaned up.
         Sight::Absent if tracked.finished.is_some() => Verdict::Settled,
         Sight::Absent => Verdict::Apply(Why::Missing),
-        // It may have become somebody else's while nobody watched.
+        // Its owner may have changed while it was not being watched.
         Sight::Unknown if tracked.uid.is_none() || !is_applied => Verdict::Look,
         Sight::Unknown => Verdict::Unseen,
     }
@@ -180,8 +174,8 @@ mod tests {
         }
     }
 
-    fn judge(tracked: &Tracked, sight: Sight) -> Verdict {
-        verdict(Digest::of(b"bound"), tracked, &sight, false)
+    fn judge(tracked: &Tracked, observed: Sight) -> Verdict {
+        verdict(Digest::of(b"bound"), tracked, &observed, false)
     }
 
     #[test]
@@ -191,10 +185,10 @@ mod tests {
     }
 
     #[test]
-    fn content_drift_and_loss_are_told_apart() {
+    fn distinguishes_new_content_drift_and_deletion() {
         let old = Tracked { applied: Some(Digest::of(b"old")), ..tracked() };
         assert_eq!(judge(&old, Sight::Live(live())), Verdict::Apply(Why::Content));
-        assert_eq!(judge(&old, Sight::Unknown), Verdict::Look, "it may be somebody else's by now");
+        assert_eq!(judge(&old, Sight::Unknown), Verdict::Look, "its owner may have changed");
         let lost_field = Seen { managed: Some(Digest::of(b"less")), ..live() };
         assert_eq!(judge(&tracked(), Sight::Live(lost_field)), Verdict::Apply(Why::Drifted));
         let replaced = Seen { uid: "other".into(), ..live() };
@@ -211,13 +205,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_resolved_is_looked_at_first() {
+    fn reads_objects_of_unknown_ownership_first() {
         let unresolved = Tracked { uid: None, applied: None, ..tracked() };
         assert_eq!(judge(&unresolved, Sight::Unknown), Verdict::Look);
         assert_eq!(judge(&unresolved, Sight::Absent), Verdict::Apply(Why::Content));
         assert_eq!(judge(&tracked(), Sight::Foreign), Verdict::Look);
-        let going = Seen { deleting: Some(Vec::new()), ..live() };
-        assert_eq!(judge(&tracked(), Sight::Live(going.clone())), Verdict::Going);
-        assert_eq!(judge(&unresolved, Sight::Live(going)), Verdict::Look);
+        let deleting = Seen { deleting: Some(Vec::new()), ..live() };
+        assert_eq!(judge(&tracked(), Sight::Live(deleting.clone())), Verdict::Going);
+        assert_eq!(judge(&unresolved, Sight::Live(deleting)), Verdict::Look);
     }
 }

@@ -1,7 +1,8 @@
-//! Helm's hook lifecycle: which hooks of a bundle run now, and in which order.
+//! Implements Helm's hook lifecycle: selects the hooks that run for an install, upgrade or removal, and orders them.
 //!
-//! Each hook of the current run is annotated with that run. A live object with another annotation is from an earlier run and is
-//! recreated, and one with the same annotation is not, so a restart of the spoke never repeats a hook.
+//! The run is stored in the inventory, and each of its hooks is annotated with it. A live object with a different
+//! annotation is from an earlier run and is recreated; one with the same annotation is not. A restart of the spoke
+//! therefore never repeats a hook.
 
 use proto_model::annotations::{HOOK_DISTANCE, Prune, Replace};
 use proto_model::hook::{CONTENT, Event, HELM_WEIGHT, Hook, RUN};
@@ -18,9 +19,9 @@ use crate::object::target::{Target, Wanted};
 pub struct HookRun {
     /// Identifies the content that the hooks run for.
     pub content: String,
-    /// `None` for content that a spoke without hook runs deployed: its hooks stay as they are until the content changes.
+    /// `None` if a spoke without hook runs deployed the content. Its hooks are left unchanged until the content
+    /// changes.
     pub event: Option<Event>,
-    /// How far the run is.
     pub phase: Phase,
 }
 
@@ -36,7 +37,7 @@ pub enum Phase {
     Post,
 }
 
-/// The part that an object has in the current run.
+/// An object's role in the current run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Role {
     /// An ordinary object, or a hook that is applied like one.
@@ -70,10 +71,10 @@ impl HookRun {
     }
 
     /// Gives each hook its role and stage.
-    pub(crate) fn schedule(&self, wanted: &mut Wanted, manifests: &[Json]) {
+    pub(crate) fn schedule(&self, desired: &mut Wanted, manifests: &[Json]) {
         let mut position = 0;
         // Targets are ordered by kind and name, as Helm runs hooks of equal weight.
-        for (identity, target) in &mut wanted.targets {
+        for (identity, target) in &mut desired.targets {
             let Some(manifest) = manifests.get(target.index) else { continue };
             let (role, order) = self.role(manifest);
             if let Some(order) = order {
@@ -104,7 +105,8 @@ impl HookRun {
             _ if hook.is_delete_only() => return (Role::Idle, None),
             None => return (Role::Ordinary, None),
             Some(event) if matches!(hook, Hook::Helm(_)) => event,
-            // Other hooks run for every content. Those that stay in the cluster and do not run are simply updated.
+            // Other hooks run for every content change. Those that persist in the cluster, like ConfigMaps, are updated
+            // in place.
             Some(_) if manifest["kind"] == "Pod" || Wishes::read_live(manifest).delete_succeeded => {
                 return (Role::Active(self.content.clone()), None);
             }
@@ -132,11 +134,11 @@ pub(crate) fn hook_of(manifest: &Json) -> Option<Hook<'_>> {
 /// neither a setting nor a variable starts a run.
 pub(crate) fn content(manifests: &[Json], digests: &[Digest]) -> Option<String> {
     manifests.iter().find_map(hook_of)?;
-    let from_hub = manifests.iter().find_map(|one| object::annotation(one.pointer("/spec/template")?, CONTENT));
+    let from_hub = manifests.iter().find_map(|item| object::annotation(item.pointer("/spec/template")?, CONTENT));
     Some(from_hub.map_or_else(
         || {
             let counts =
-                |one: &Json| !hook_of(one).is_some_and(Hook::is_delete_only) && !Wishes::read_live(one).create_only;
+                |item: &Json| !hook_of(item).is_some_and(Hook::is_delete_only) && !Wishes::read_live(item).create_only;
             let counted = manifests.iter().zip(digests).filter(|(manifest, _)| counts(manifest));
             Digest::of_parts(counted.map(|(_, digest)| &digest.0[..])).short()
         },

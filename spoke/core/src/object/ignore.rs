@@ -1,7 +1,7 @@
-//! Fields that a bundle leaves alone once its object is there.
+//! Implements `ignore`: fields that a bundle sets on creation and leaves alone afterwards.
 //!
-//! On an update such a field is left out where another manager owns it, and sent with its live value where nobody else
-//! does: left out, it would be removed.
+//! An update omits such a field if another manager owns it. Otherwise it sends the live value, because server-side
+//! apply would remove an omitted field that has no other owner.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +11,10 @@ use serde_json::Value as Json;
 
 use crate::object::managed_fields::{Entry, entries, place_at};
 
-/// The pointer of what scalers set.
+/// The field that autoscalers set.
 pub(crate) const REPLICAS: &str = "/spec/replicas";
 
-/// One field of a manifest: keys of maps and places in lists.
+/// The path of a manifest field, as map keys and list indexes.
 pub(crate) type Path = Vec<Segment>;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,36 +23,37 @@ pub(crate) enum Segment {
     Place(usize),
 }
 
-/// The fields of a manifest to leave alone, as pointers with `*`.
+/// The JSON pointers of a manifest's ignored fields. They may contain `*`.
 pub(crate) fn pointers<'a>(rules: &'a [Ignore], identity: &Identity, manifest: &Json) -> BTreeSet<&'a str> {
-    let about = rules.iter().filter(|rule| rule.selects(identity, manifest));
-    about.flat_map(|rule| rule.fields.iter().map(String::as_str)).collect()
+    let matching = rules.iter().filter(|rule| rule.selects(identity, manifest));
+    matching.flat_map(|rule| rule.fields.iter().map(String::as_str)).collect()
 }
 
-/// The manifest as it is sent to change a live object. Where a live value goes along, so does the resourceVersion at
-/// which it was read: should it change meanwhile, the change is refused and made anew.
+/// Builds the manifest for updating a live object. If it includes a live value, it also includes the resourceVersion at
+/// which that was read, so that a concurrent change causes a conflict and a retry.
 pub(crate) fn for_update(manifest: &Json, live: &Json, ours: &str, pointers: &BTreeSet<&str>) -> Json {
     let paths: BTreeSet<Path> = pointers.iter().flat_map(|pointer| paths(manifest, pointer)).collect();
-    let mut sent = manifest.clone();
-    let mut is_read = false;
-    // From the last place of a list to the first, so that places stay what they are.
+    let mut update = manifest.clone();
+    let mut has_live_value = false;
+    // Go in reverse, so that removing a list item does not shift the remaining indexes.
     for path in paths.iter().rev() {
-        let is_others = entries(live).filter(|entry| !entry.is_of(ours)).any(|entry| owns(entry, manifest, path));
-        match live_value(manifest, live, path).filter(|_| !is_others) {
+        let is_owned_by_other =
+            entries(live).filter(|entry| !entry.is_of(ours)).any(|entry| owns(entry, manifest, path));
+        match live_value(manifest, live, path).filter(|_| !is_owned_by_other) {
             Some(value) => {
-                is_read = true;
-                set(&mut sent, path, value.clone());
+                has_live_value = true;
+                set(&mut update, path, value.clone());
             }
-            None => remove(&mut sent, path),
+            None => remove(&mut update, path),
         }
     }
-    if is_read && let Some(version) = live.pointer("/metadata/resourceVersion") {
-        sent["metadata"]["resourceVersion"] = version.clone();
+    if has_live_value && let Some(version) = live.pointer("/metadata/resourceVersion") {
+        update["metadata"]["resourceVersion"] = version.clone();
     }
-    sent
+    update
 }
 
-/// The fields of a manifest that a pointer names.
+/// Expands a pointer to the manifest fields that it matches.
 fn paths(manifest: &Json, pointer: &str) -> Vec<Path> {
     let mut found = vec![(Path::new(), manifest)];
     for segment in pointer.split('/').skip(1) {
@@ -66,9 +67,9 @@ fn paths(manifest: &Json, pointer: &str) -> Vec<Path> {
                     next.extend(keys.map(|(key, value)| (with(Segment::Key(key.clone())), value)));
                 }
                 Json::Array(items) => {
-                    let is_it = |at: &usize| name == "*" || name.parse() == Ok(*at);
-                    let places = items.iter().enumerate().filter(|(at, _)| is_it(at));
-                    next.extend(places.map(|(at, value)| (with(Segment::Place(at)), value)));
+                    let is_selected = |index: &usize| name == "*" || name.parse() == Ok(*index);
+                    let selected = items.iter().enumerate().filter(|(index, _)| is_selected(index));
+                    next.extend(selected.map(|(index, value)| (with(Segment::Place(index)), value)));
                 }
                 _ => {}
             }
@@ -78,67 +79,69 @@ fn paths(manifest: &Json, pointer: &str) -> Vec<Path> {
     found.into_iter().map(|(path, _)| path).filter(|path| !path.is_empty()).collect()
 }
 
-/// Whether a manager owns a field of a manifest, or something in it.
+/// Whether a manager owns a field or anything below it.
 fn owns(entry: Entry<'_>, manifest: &Json, path: &Path) -> bool {
     let (Some(mut fields), mut value) = (entry.fields(), manifest) else { return false };
     for segment in path {
         let next = match segment {
             Segment::Key(key) => fields.get(format!("f:{key}")).zip(value.get(key)),
-            Segment::Place(at) => step_of(fields, value, *at).and_then(|step| fields.get(step)).zip(value.get(at)),
+            Segment::Place(index) => {
+                step_of(fields, value, *index).and_then(|step| fields.get(step)).zip(value.get(index))
+            }
         };
         match next {
-            Some((below, inner)) => (fields, value) = (below, inner),
+            Some((children, inner)) => (fields, value) = (children, inner),
             None => return false,
         }
     }
     true
 }
 
-/// The step with which a set of fields names an item of a list.
-fn step_of<'a>(fields: &'a Json, list: &Json, at: usize) -> Option<&'a str> {
+/// The FieldsV1 step that identifies a list item in a field set.
+fn step_of<'a>(fields: &'a Json, list: &Json, index: usize) -> Option<&'a str> {
     let steps = fields.as_object()?.keys();
-    steps.map(String::as_str).find(|step| place_at(list, step) == Some(at))
+    steps.map(String::as_str).find(|step| place_at(list, step) == Some(index))
 }
 
-/// What a live object has where a manifest has a field. Items of lists are found as any manager names them, else by
-/// their place.
+/// The live value of a manifest field. List items are matched by the key that any manager uses for them, or else by
+/// index.
 fn live_value<'a>(manifest: &Json, live: &'a Json, path: &Path) -> Option<&'a Json> {
-    let (mut here, mut there) = (manifest, live);
+    let (mut desired, mut actual) = (manifest, live);
     let mut sets: Vec<&Json> = entries(live).filter_map(Entry::fields).collect();
     for segment in path {
         match segment {
             Segment::Key(key) => {
-                (here, there) = (here.get(key)?, there.get(key)?);
+                (desired, actual) = (desired.get(key)?, actual.get(key)?);
                 let step = format!("f:{key}");
                 sets = sets.into_iter().filter_map(|fields| fields.get(&step)).collect();
             }
-            Segment::Place(at) => {
-                let step = sets.iter().find_map(|fields| step_of(fields, here, *at)).map(str::to_owned);
-                let place = step.as_deref().map_or(Some(*at), |step| place_at(there, step))?;
-                (here, there) = (here.get(at)?, there.get(place)?);
+            Segment::Place(index) => {
+                let step = sets.iter().find_map(|fields| step_of(fields, desired, *index)).map(str::to_owned);
+                let position = step.as_deref().map_or(Some(*index), |step| place_at(actual, step))?;
+                (desired, actual) = (desired.get(index)?, actual.get(position)?);
                 sets = sets.into_iter().filter_map(|fields| fields.get(step.as_deref()?)).collect();
             }
         }
     }
-    Some(there)
+    Some(actual)
 }
 
 fn parent<'a>(value: &'a mut Json, path: &Path) -> Option<&'a mut Json> {
-    let (_, above) = path.split_last()?;
-    above.iter().try_fold(value, |value, segment| match segment {
+    let (_, ancestors) = path.split_last()?;
+    ancestors.iter().try_fold(value, |value, segment| match segment {
         Segment::Key(key) => value.get_mut(key),
-        Segment::Place(at) => value.get_mut(at),
+        Segment::Place(index) => value.get_mut(index),
     })
 }
 
 fn set(manifest: &mut Json, path: &Path, value: Json) {
     let last = path.last().cloned();
-    let place = parent(manifest, path).zip(last).and_then(|(above, last)| match last {
-        Segment::Key(key) => above.get_mut(&key),
-        Segment::Place(at) => above.get_mut(at),
+    let position = parent(manifest, path).zip(last).and_then(|(ancestors, last)| match last {
+        Segment::Key(key) => ancestors.get_mut(&key),
+        Segment::Place(index) => ancestors.get_mut(index),
     });
-    if let Some(place) = place {
-        *place = value;
+    if let Some(position) = position {
+        *position = value;
     }
 }
 
@@ -146,7 +149,7 @@ pub(crate) fn remove(manifest: &mut Json, path: &Path) {
     let last = path.last().cloned();
     match (parent(manifest, path), last) {
         (Some(Json::Object(map)), Some(Segment::Key(key))) => drop(map.remove(&key)),
-        (Some(Json::Array(items)), Some(Segment::Place(at))) if at < items.len() => drop(items.remove(at)),
+        (Some(Json::Array(items)), Some(Segment::Place(index))) if index < items.len() => drop(items.remove(index)),
         _ => {}
     }
 }
@@ -177,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_owns_is_left_out_and_what_nobody_does_keeps_its_live_value() {
+    fn omits_fields_owned_by_others_and_keeps_live_values_of_the_rest() {
         let manifest = json!({"metadata": {"name": "n"}, "spec": {"replicas": 1, "paused": true}});
         let taken = sent(&manifest, &live(json!({"f:replicas": {}}), json!({"replicas": 5})), REPLICAS);
         assert_eq!(taken, json!({"metadata": {"name": "n"}, "spec": {"paused": true}}));
@@ -193,11 +196,11 @@ mod tests {
     }
 
     #[test]
-    fn items_of_lists_are_found_by_their_keys() {
+    fn matches_list_items_by_key() {
         let manifest =
             json!({"metadata": {}, "spec": {"containers": [{"name": "a", "image": "1"}, {"name": "b", "image": "1"}]}});
         let items = json!({"f:containers": {"k:{\"name\":\"b\"}": {".": {}, "f:image": {}}, "k:{\"name\":\"a\"}": {}}});
-        // Somebody put one before them.
+        // Another client inserted a container at the front.
         let object = live(
             items,
             json!({"containers": [{"name": "x"}, {"name": "b", "image": "2"}, {"name": "a", "image": "3"}]}),
@@ -211,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_with_slashes_are_written_as_in_rfc_6901() {
+    fn unescapes_rfc_6901_pointers() {
         let manifest = json!({"metadata": {"annotations": {"a/b": "1", "c": "1"}}});
         let object = json!({"metadata": {"managedFields": [
             {"manager": "o", "operation": "Update", "fieldsV1": {"f:metadata": {"f:annotations": {"f:a/b": {}}}}}]}});

@@ -1,8 +1,8 @@
-//! Finds the leftover fields that make a valid manifest fail: fields of the live object that the manifest does not set and that
-//! exclude one that it does.
+//! Finds leftover fields: fields of the live object that the manifest does not set and that conflict with one that it
+//! does set, so that a valid manifest is rejected.
 //!
-//! Server-side apply keeps fields that Drover does not own, such as a port that somebody renumbered or the default `rollingUpdate`.
-//! The API server's validation message says where the conflict is, and only fields at that place are removed.
+//! Server-side apply keeps fields that Drover does not own, such as a port that a user renumbered or the default `rollingUpdate`.
+//! The API server's validation message says where the conflict is, and only fields at that location are removed.
 
 use serde_json::Value as Json;
 
@@ -30,7 +30,7 @@ pub(crate) struct Rejection {
 }
 
 impl Rejection {
-    /// Notes a failure. Returns whether to retry at once instead of reporting it.
+    /// Records a failure. Returns whether to retry immediately instead of reporting it.
     pub(crate) fn retry(&mut self, failure: &Failure) -> bool {
         let is_conflict =
             failure.reason == Reason::Invalid && CONFLICTS.iter().any(|text| failure.message.contains(text));
@@ -86,8 +86,8 @@ fn places<'a>(segments: &[&str], manifest: &'a Json, object: &'a Json) -> Vec<Pl
             let steps =
                 if segment.ends_with(']') { item_steps(&place.path, object) } else { vec![format!("f:{segment}")] };
             next.extend(steps.iter().filter_map(|step| {
-                let (wanted, live) = (value_at(place.wanted, step)?, value_at(place.live, step)?);
-                Some(Place { path: place.child(step), wanted, live })
+                let (desired, live) = (value_at(place.wanted, step)?, value_at(place.live, step)?);
+                Some(Place { path: place.child(step), wanted: desired, live })
             }));
         }
         places = next;
@@ -101,7 +101,7 @@ impl Place<'_> {
     }
 }
 
-/// The `k:` steps by which any manager names the items of a list.
+/// The `k:` steps that any manager uses for the items of a list.
 fn item_steps(list: &[String], object: &Json) -> Vec<String> {
     let sets = entries(object).filter_map(Entry::fields);
     let lists = sets.filter_map(|fields| list.iter().try_fold(fields, |fields, step| fields.get(step))?.as_object());
@@ -123,7 +123,7 @@ fn duplicates(list: &Place<'_>, field: &str, object: &Json) -> Vec<FieldPath> {
     item_steps(&list.path, object).iter().filter(is_duplicate).map(|step| list.child(step)).collect()
 }
 
-/// Live fields beside or at the rejected `field` that the manifest lacks and the message blames.
+/// Live fields at or next to the rejected `field` that the manifest lacks and the message refers to.
 fn excluded(parent: &Place<'_>, field: &str, detail: &str) -> Vec<FieldPath> {
     let is_union = detail.contains("more than");
     let is_blamed = |name: &str, value: &Json| {

@@ -1,4 +1,4 @@
-//! Which fields of a manifest are not ours any more, since somebody took them; and a manifest without them.
+//! Finds the manifest fields that another manager has taken from us, and removes them from a manifest.
 
 use std::collections::BTreeSet;
 
@@ -7,19 +7,19 @@ use serde_json::{Map, Value as Json};
 use crate::object::ignore::{Path, Segment, remove};
 use crate::object::managed_fields::value_at;
 
-/// What a manifest sets and a manager's set does not have. Maps are looked into, whether or not one of their fields is
-/// left; a list of which nothing is left counts as one field.
+/// The fields that a manifest sets but a field set lacks. Maps are always searched field by field; a list that is
+/// missing entirely counts as one field.
 pub(crate) fn lacking(fields: &Json, manifest: &Json) -> BTreeSet<Path> {
     let mut found = BTreeSet::new();
     for (key, value) in manifest.as_object().into_iter().flatten() {
         match key.as_str() {
             "apiVersion" | "kind" => {}
             "metadata" => {
-                let (below, at) = (fields.get("f:metadata"), vec![Segment::Key(key.clone())]);
+                let (children, at) = (fields.get("f:metadata"), vec![Segment::Key(key.clone())]);
                 for (key, value) in value.as_object().into_iter().flatten() {
-                    let is_of_server = ["name", "namespace", "uid", "resourceVersion"].contains(&key.as_str());
-                    if !is_of_server {
-                        look_at(below, &at, key, value, &mut found);
+                    let is_server_field = ["name", "namespace", "uid", "resourceVersion"].contains(&key.as_str());
+                    if !is_server_field {
+                        look_at(children, &at, key, value, &mut found);
                     }
                 }
             }
@@ -29,12 +29,12 @@ pub(crate) fn lacking(fields: &Json, manifest: &Json) -> BTreeSet<Path> {
     found
 }
 
-fn look_at(fields: Option<&Json>, above: &Path, key: &str, value: &Json, found: &mut BTreeSet<Path>) {
-    let path: Path = above.iter().cloned().chain([Segment::Key(key.to_owned())]).collect();
+fn look_at(fields: Option<&Json>, parent: &Path, key: &str, value: &Json, found: &mut BTreeSet<Path>) {
+    let path: Path = parent.iter().cloned().chain([Segment::Key(key.to_owned())]).collect();
     match (fields.and_then(|fields| fields.get(format!("f:{key}"))), value) {
-        // A map with nothing in it is owned by nobody.
+        // Null values and empty maps have no owner.
         (_, Json::Null) => {}
-        (Some(below), _) => look_below(below, path, value, found),
+        (Some(children), _) => look_below(children, path, value, found),
         (None, Json::Object(map)) => map.iter().for_each(|(key, value)| look_at(None, &path, key, value, found)),
         (None, _) => drop(found.insert(path)),
     }
@@ -42,16 +42,16 @@ fn look_at(fields: Option<&Json>, above: &Path, key: &str, value: &Json, found: 
 
 fn look_below(fields: &Json, path: Path, value: &Json, found: &mut BTreeSet<Path>) {
     let Some(steps) = fields.as_object() else { return };
-    let is_whole = steps.keys().all(|step| step == ".");
+    let is_atomic = steps.keys().all(|step| step == ".");
     match value {
-        _ if is_whole => {}
+        _ if is_atomic => {}
         Json::Object(map) => map.iter().for_each(|(key, value)| look_at(Some(fields), &path, key, value, found)),
         Json::Array(items) => {
             for (at, item) in items.iter().enumerate() {
                 let path: Path = path.iter().cloned().chain([Segment::Place(at)]).collect();
-                let is_it = |step: &&String| value_at(value, step).is_some_and(|found| found == item);
-                match steps.keys().find(is_it).and_then(|step| steps.get(step)) {
-                    Some(below) => look_below(below, path, item, found),
+                let is_item = |step: &&String| value_at(value, step).is_some_and(|found| found == item);
+                match steps.keys().find(is_item).and_then(|step| steps.get(step)) {
+                    Some(children) => look_below(children, path, item, found),
                     None => drop(found.insert(path)),
                 }
             }
@@ -60,16 +60,16 @@ fn look_below(fields: &Json, path: Path, value: &Json, found: &mut BTreeSet<Path
     }
 }
 
-/// A manifest without these fields, nor the maps of which nothing else is left: sent empty, such a map could write over
-/// what others have in it.
+/// Removes these fields from a manifest, along with any maps that become empty. Applying an empty map could overwrite
+/// what other managers have in it.
 pub(crate) fn without(manifest: &Json, paths: &BTreeSet<Path>) -> Json {
     let mut rest = manifest.clone();
-    // From the last place of a list to the first, so that places stay what they are.
+    // Go in reverse, so that removing a list item does not shift the remaining indexes.
     for path in paths.iter().rev() {
         remove(&mut rest, path);
-        let mut above = path.clone();
-        while above.pop().is_some() && at(&rest, &above).and_then(Json::as_object).is_some_and(Map::is_empty) {
-            remove(&mut rest, &above);
+        let mut parent = path.clone();
+        while parent.pop().is_some() && at(&rest, &parent).and_then(Json::as_object).is_some_and(Map::is_empty) {
+            remove(&mut rest, &parent);
         }
     }
     rest
@@ -82,7 +82,7 @@ fn at<'a>(value: &'a Json, path: &Path) -> Option<&'a Json> {
     })
 }
 
-/// A field as a JSON pointer.
+/// Formats a path as a JSON pointer.
 pub(crate) fn pointer(path: &Path) -> String {
     let segment = |segment: &Segment| match segment {
         Segment::Key(key) => format!("/{}", key.replace('~', "~0").replace('/', "~1")),
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_covers_a_manifest_or_lacks_a_field() {
+    fn finds_fields_missing_from_the_field_set() {
         let fields = json!({
             "f:metadata": {"f:labels": {"f:a": {}}},
             "f:spec": {"f:replicas": {}, "f:selector": {}, "f:containers": {"k:{\"name\":\"a\"}": {".": {}, "f:name": {}, "f:image": {}}}},
@@ -110,7 +110,7 @@ mod tests {
         let manifest = json!({"apiVersion": "v1", "kind": "X", "metadata": {"name": "n", "labels": {"a": "1"}, "annotations": {}},
             "spec": {"replicas": 1, "selector": {"x": {"y": 1}}, "paused": null, "containers": [{"name": "a", "image": "i"}]}});
         assert_eq!(lacks(&fields, &manifest), [""; 0]);
-        for (place, value, lost) in [
+        for (location, value, lost) in [
             ("/metadata/labels", json!({"a": "1", "b/c": "2"}), "/metadata/labels/b~1c"),
             ("/spec/replicas2", json!(1), "/spec/replicas2"),
             ("/spec/limits", json!({"cpu": {"max": 1}}), "/spec/limits/cpu/max"),
@@ -119,7 +119,7 @@ mod tests {
             ("/spec/containers", json!([{"name": "a"}, {"name": "b", "image": "i"}]), "/spec/containers/1"),
         ] {
             let mut more = manifest.clone();
-            let (parent, key) = place.rsplit_once('/').unwrap_or_default();
+            let (parent, key) = location.rsplit_once('/').unwrap_or_default();
             if let Some(map) = more.pointer_mut(parent) {
                 map[key] = value.clone();
             }
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_map_that_is_left_out_nothing_is_sent() {
+    fn removes_maps_that_become_empty() {
         let manifest = json!({"data": {"a": "1"}, "spec": {"selector": {"x": 1, "y": {"z": 1}}, "empty": {}, "n": 1}});
         let rest = without(&manifest, &lacking(&json!({"f:spec": {"f:n": {}}}), &manifest));
         assert_eq!(rest, json!({"spec": {"empty": {}, "n": 1}}));

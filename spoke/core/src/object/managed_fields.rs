@@ -1,7 +1,7 @@
-//! Who owns which field: `metadata.managedFields`, read and rewritten.
+//! Reads and rewrites `metadata.managedFields`, which records the owner of each field.
 //!
-//! An API server lets a client rewrite the list. So fields of a former manager can become ours, and a later apply that
-//! no longer has them removes them; and what we leave to others is owned by nobody.
+//! The API server lets clients rewrite this list. Drover uses that to take over a previous manager's fields, so that a
+//! later apply without them removes them, and to give up its own fields when it orphans an object.
 
 use serde_json::{Map, Value as Json};
 
@@ -38,25 +38,25 @@ pub(crate) fn entries(object: &Json) -> impl Iterator<Item = Entry<'_>> {
     object.pointer("/metadata/managedFields").and_then(Json::as_array).into_iter().flatten().map(Entry)
 }
 
-/// What of an object was written by us, where the rest is to stay as others set it.
+/// Limits a takeover to the fields that our manifest sets; other fields keep their managers.
 #[derive(Clone, Debug)]
 pub(crate) struct Own {
     pub(crate) manifest: Json,
-    /// What an API server makes of that manifest where nobody made one before, defaults included; null where it did not say.
+    /// The object that the API server would create from the manifest, including defaults; null if unknown.
     pub(crate) fresh: Json,
 }
 
-/// The list with the fields of former managers moved to `ours`; `None` where there are none to move. `api_version` is
-/// that of our next apply, which removes those of them that it does not set. Where there is an `own`, only what its manifest
-/// sets is moved, and what tools note about themselves: whatever else they set stays theirs, and stays.
+/// Moves the fields of previous managers to `ours`; `None` if there is nothing to move. `api_version` is that of our
+/// next apply, which removes any moved field that it does not set. With a `scope`, only the fields that its manifest
+/// sets and the tools' bookkeeping labels and annotations are moved.
 pub(crate) fn taken_over(
     object: &Json,
     ours: &str,
     api_version: &str,
     own: Option<&Own>,
-    is_former: impl Fn(Entry<'_>) -> bool,
+    is_previous: impl Fn(Entry<'_>) -> bool,
 ) -> Option<Json> {
-    let is_moved = |entry: &Entry<'_>| !entry.is_of(ours) && entry.subresource().is_empty() && is_former(*entry);
+    let is_moved = |entry: &Entry<'_>| !entry.is_of(ours) && entry.subresource().is_empty() && is_previous(*entry);
     let mut fields = Json::Object(Map::new());
     let (mut list, mut is_changed) = (Vec::new(), false);
     for entry in entries(object) {
@@ -68,7 +68,7 @@ pub(crate) fn taken_over(
                 Some(own) => split(theirs, own, object),
                 None => (theirs.clone(), Json::Null),
             };
-            // What a bundle had set there is in Git.
+            // Finalizers and owners set by a bundle came from Git, so those do move.
             if !entry.manager().starts_with("drover/") {
                 leave_holds(&mut taken, &mut left);
             }
@@ -93,13 +93,13 @@ pub(crate) fn taken_over(
     Some(list.into())
 }
 
-/// The list without what is ours; of what bundles share, every bundle's.
+/// The list without our entries. For a shared kind, removes the entries of all bundles.
 pub(crate) fn released(object: &Json, ours: &str, is_shared: bool) -> Json {
     let is_ours = |manager: &str| manager == ours || is_shared && manager.starts_with("drover/");
     entries(object).filter(|entry| !is_ours(entry.manager())).map(|entry| entry.0.clone()).collect()
 }
 
-/// Whether a tool of people owns fields that a bundle owns as well. `metadata` is the object's.
+/// Whether a deployment tool shares ownership of any field with a bundle.
 pub(crate) fn are_joint(metadata: &Json) -> bool {
     let entries = || metadata.get("managedFields").and_then(Json::as_array).into_iter().flatten().map(Entry);
     let is_ours = |entry: &Entry<'_>| entry.manager().starts_with("drover/") && entry.is_of(entry.manager());
@@ -109,9 +109,11 @@ pub(crate) fn are_joint(metadata: &Json) -> bool {
         .any(|theirs| entries().filter(is_ours).filter_map(Entry::fields).any(|ours| overlap(theirs, ours)))
 }
 
-fn overlap(one: &Json, other: &Json) -> bool {
-    one.as_object().into_iter().flatten().any(|(step, below)| {
-        other.get(step).is_some_and(|beside| is_leaf(below) || is_leaf(beside) || overlap(below, beside))
+fn overlap(first: &Json, other: &Json) -> bool {
+    first.as_object().into_iter().flatten().any(|(step, children)| {
+        other
+            .get(step)
+            .is_some_and(|counterpart| is_leaf(children) || is_leaf(counterpart) || overlap(children, counterpart))
     })
 }
 
@@ -119,8 +121,9 @@ fn is_leaf(fields: &Json) -> bool {
     fields.as_object().is_none_or(Map::is_empty)
 }
 
-/// The list where of fields that `ours` owns, and a manifest sets no more, tools of people let go as well: the next apply
-/// of that manifest removes them. An item of a list goes whole; what else is theirs alone stays. `None` where there are none.
+/// For fields that `ours` owns and the manifest no longer sets, removes the co-ownership of deployment tools, so that
+/// the next apply deletes those fields. List items are released whole, and other fields that only a tool owns are kept.
+/// Returns `None` if nothing changes.
 pub(crate) fn dropped(object: &Json, ours: &str, manifest: &Json) -> Option<Json> {
     let own = entries(object).find(|entry| entry.is_of(ours)).and_then(Entry::fields)?;
     let (mut list, mut is_changed) = (Vec::new(), false);
@@ -141,25 +144,26 @@ pub(crate) fn dropped(object: &Json, ours: &str, manifest: &Json) -> Option<Json
     is_changed.then_some(list.into())
 }
 
-/// Maps of which each field stands by itself.
+/// Maps whose entries are independent of each other.
 const MAPS: [&str; 4] = ["f:labels", "f:annotations", "f:data", "f:binaryData"];
 
 fn let_go(theirs: &Json, ours: &Json, manifest: Option<&Json>) -> Json {
     let mut left = Map::new();
-    for (step, below) in theirs.as_object().into_iter().flatten() {
+    for (step, children) in theirs.as_object().into_iter().flatten() {
         let value = manifest.and_then(|manifest| value_at(manifest, step));
         let rest = match ours.get(step) {
-            Some(_) if HOLDS.contains(&step.as_str()) || step == "." => Some(below.clone()),
-            // Half an item would be refused.
+            Some(_) if HOLDS.contains(&step.as_str()) || step == "." => Some(children.clone()),
+            // The API server would reject a partial list item.
             Some(_) if value.is_none() && !step.starts_with("f:") => None,
-            Some(beside) if is_leaf(below) || is_leaf(beside) => value.map(|_| below.clone()),
-            Some(beside) => {
-                let rest = let_go(below, beside, value);
-                // A probe of which one field is left would be refused as well: all of it stays, since that field is theirs.
-                let is_half = value.is_none() && !is_leaf(&rest) && !MAPS.contains(&step.as_str());
-                Some(if is_half { below.clone() } else { rest }).filter(|rest| !is_leaf(rest))
+            Some(counterpart) if is_leaf(children) || is_leaf(counterpart) => value.map(|_| children.clone()),
+            Some(counterpart) => {
+                let rest = let_go(children, counterpart, value);
+                // It would also reject a partial struct such as a probe. If the tool alone owns one of its fields, keep
+                // all of it.
+                let is_partial = value.is_none() && !is_leaf(&rest) && !MAPS.contains(&step.as_str());
+                Some(if is_partial { children.clone() } else { rest }).filter(|rest| !is_leaf(rest))
             }
-            None => Some(below.clone()),
+            None => Some(children.clone()),
         };
         left.extend(rest.map(|rest| (step.clone(), rest)));
     }
@@ -168,35 +172,35 @@ fn let_go(theirs: &Json, ours: &Json, manifest: Option<&Json>) -> Json {
 
 fn unite(all: &mut Json, more: &Json) {
     let (Some(all), Some(more)) = (all.as_object_mut(), more.as_object()) else { return };
-    for (step, below) in more {
-        unite(all.entry(step.clone()).or_insert_with(|| Json::Object(Map::new())), below);
+    for (step, children) in more {
+        unite(all.entry(step.clone()).or_insert_with(|| Json::Object(Map::new())), children);
     }
 }
 
-/// Whether former managers have fields of items of lists, of which defaults are theirs as well.
-pub(crate) fn have_items(object: &Json, is_former: impl Fn(Entry<'_>) -> bool) -> bool {
+/// Whether previous managers own fields of list items, in which case they also own those items' defaults.
+pub(crate) fn have_items(object: &Json, is_previous: impl Fn(Entry<'_>) -> bool) -> bool {
     fn has_items(fields: &Json) -> bool {
         let mut steps = fields.as_object().into_iter().flatten();
-        steps.any(|(step, below)| step.starts_with("k:") || has_items(below))
+        steps.any(|(step, children)| step.starts_with("k:") || has_items(children))
     }
-    entries(object).any(|entry| is_former(entry) && entry.fields().is_some_and(has_items))
+    entries(object).any(|entry| is_previous(entry) && entry.fields().is_some_and(has_items))
 }
 
-/// Finalizers and owners of an object hold it or take it along: they do not go because Git does not name them.
+/// Finalizers and owner references control deletion, so they are never removed merely because Git omits them.
 const HOLDS: [&str; 2] = ["f:finalizers", "f:ownerReferences"];
 
 fn leave_holds(taken: &mut Json, left: &mut Json) {
     let Some(metadata) = taken.get_mut("f:metadata").and_then(Json::as_object_mut) else { return };
-    let holds: Map<String, Json> = HOLDS.iter().filter_map(|name| metadata.remove_entry(*name)).collect();
-    if !holds.is_empty() {
+    let lifecycle: Map<String, Json> = HOLDS.iter().filter_map(|name| metadata.remove_entry(*name)).collect();
+    if !lifecycle.is_empty() {
         if !left.is_object() {
             *left = Json::Object(Map::new());
         }
-        unite(left, &serde_json::json!({"f:metadata": holds}));
+        unite(left, &serde_json::json!({"f:metadata": lifecycle}));
     }
 }
 
-/// What tools note on an object about themselves, by how its key begins: once the object is not theirs it says nothing.
+/// Prefixes of the labels and annotations that tools use for their own bookkeeping. They are obsolete after a takeover.
 const NOTES: [&str; 8] = [
     "app.kubernetes.io/managed-by",
     "kubectl.kubernetes.io/",
@@ -208,18 +212,20 @@ const NOTES: [&str; 8] = [
     "fleet.cattle.io/",
 ];
 
-/// Fields of metadata that are taken over, and those that stay: labels and annotations that Git never had are somebody's.
+/// Splits metadata fields into those to take over and those to leave. Labels and annotations that are not in Git are
+/// left.
 fn split_metadata(fields: &Json, manifest: &Json) -> (Json, Json) {
     let (mut taken, mut left) = (Map::new(), Map::new());
-    for (step, below) in fields.as_object().into_iter().flatten() {
-        let Some(keys) = below.as_object().filter(|_| matches!(step.as_str(), "f:labels" | "f:annotations")) else {
-            taken.insert(step.clone(), below.clone());
+    for (step, children) in fields.as_object().into_iter().flatten() {
+        let Some(keys) = children.as_object().filter(|_| matches!(step.as_str(), "f:labels" | "f:annotations")) else {
+            taken.insert(step.clone(), children.clone());
             continue;
         };
         let own = value_at(manifest, step);
         let is_taken = |key: &str| {
-            let is_note = || NOTES.iter().any(|note| key.strip_prefix("f:").is_some_and(|key| key.starts_with(note)));
-            key == "." || own.is_some_and(|own| value_at(own, key).is_some()) || is_note()
+            let is_bookkeeping =
+                || NOTES.iter().any(|prefix| key.strip_prefix("f:").is_some_and(|key| key.starts_with(prefix)));
+            key == "." || own.is_some_and(|own| value_at(own, key).is_some()) || is_bookkeeping()
         };
         for (key, leaf) in keys {
             let part = if is_taken(key) { &mut taken } else { &mut left };
@@ -229,9 +235,9 @@ fn split_metadata(fields: &Json, manifest: &Json) -> (Json, Json) {
     (taken.into(), left.into())
 }
 
-/// A manager's fields: those that a manifest sets, and the others. Of an item of a list that the manifest has, defaults go
-/// along: they count as set by whoever made the object, and an item of which somebody else has a field is not removed with
-/// the rest of it.
+/// Splits a manager's fields into those that the manifest sets and the rest. The defaulted fields of the manifest's
+/// list items are taken too: the object's creator owns them, and an item cannot be removed while another manager owns
+/// any of its fields.
 fn split(fields: &Json, own: &Own, live: &Json) -> (Json, Json) {
     let mut rest = fields.clone();
     let metadata = rest.as_object_mut().and_then(|rest| rest.remove("f:metadata"));
@@ -247,21 +253,23 @@ fn split(fields: &Json, own: &Own, live: &Json) -> (Json, Json) {
     (taken, left)
 }
 
-/// `values`: what is there, and what would be if it were made now.
+/// `values` are the live value and the value that a newly created object would have.
 fn split_below(fields: &Json, manifest: &Json, values: Option<(&Json, &Json)>, is_item: bool) -> (Json, Json) {
     let (mut taken, mut left) = (Map::new(), Map::new());
-    for (step, below) in fields.as_object().into_iter().flatten() {
-        let is_leaf = below.as_object().is_none_or(Map::is_empty);
+    for (step, children) in fields.as_object().into_iter().flatten() {
+        let is_leaf = children.as_object().is_none_or(Map::is_empty);
         let is_field = step.starts_with("f:");
         let values = values.and_then(|(live, fresh)| Some((value_at(live, step)?, value_at(fresh, step)?)));
         let is_default = || values.is_some_and(|(live, fresh)| live == fresh);
         match value_at(manifest, step) {
-            _ if step == "." => drop(taken.insert(step.clone(), below.clone())),
-            None if is_item && is_leaf && is_field && is_default() => drop(taken.insert(step.clone(), below.clone())),
-            None => drop(left.insert(step.clone(), below.clone())),
-            Some(_) if is_leaf => drop(taken.insert(step.clone(), below.clone())),
+            _ if step == "." => drop(taken.insert(step.clone(), children.clone())),
+            None if is_item && is_leaf && is_field && is_default() => {
+                drop(taken.insert(step.clone(), children.clone()))
+            }
+            None => drop(left.insert(step.clone(), children.clone())),
+            Some(_) if is_leaf => drop(taken.insert(step.clone(), children.clone())),
             Some(value) => {
-                let parts = split_below(below, value, values, !is_field);
+                let parts = split_below(children, value, values, !is_field);
                 for (all, part) in [(&mut taken, parts.0), (&mut left, parts.1)] {
                     if part.as_object().is_some_and(|part| !part.is_empty()) {
                         all.insert(step.clone(), part);
@@ -273,10 +281,10 @@ fn split_below(fields: &Json, manifest: &Json, values: Option<(&Json, &Json)>, i
     (taken.into(), left.into())
 }
 
-/// Whether a manager is a tool with which people write manifests, rather than a controller that writes what it finds
-/// out. Their entries are those of a former owner.
+/// Whether a manager is a tool that people use to write manifests, as opposed to a controller. Such a tool counts as a
+/// previous owner.
 pub(crate) fn is_of_people(manager: &str) -> bool {
-    // What went before managed fields were kept has this name.
+    // The API server attributes fields that predate managedFields to `before-first-apply`.
     const NAMES: [&str; 8] = [
         "before-first-apply",
         "helm",
@@ -287,8 +295,8 @@ pub(crate) fn is_of_people(manager: &str) -> bool {
         "fleetagent",
         "terraform",
     ];
-    // `kubectl` with what it was called for, as `kubectl-client-side-apply`; programs of Helm's library by their own name, as
-    // Terraform's provider; what k3s deploys from its folder of manifests, with the name of the node.
+    // kubectl appends its subcommand, as in `kubectl-client-side-apply`. Programs that embed Helm, such as Terraform's
+    // provider, use their own name. k3s deploys its manifests folder as `deploy@NODE`.
     NAMES.contains(&manager)
         || manager == "kubectl"
         || manager.starts_with("kubectl-")
@@ -299,32 +307,31 @@ pub(crate) fn is_of_people(manager: &str) -> bool {
         || manager.starts_with("deploy@")
 }
 
-/// What a manifest has at one step of a path of FieldsV1: `f:` a field, `k:` an item by its keys,
-/// `v:` an item by its value, `i:` by its place.
+/// Follows one FieldsV1 step: `f:` selects a field, and `k:`, `v:` and `i:` select a list item by keys, value or index.
 pub(crate) fn value_at<'a>(value: &'a Json, step: &str) -> Option<&'a Json> {
-    let (how, which) = step.split_once(':')?;
-    match how {
-        "f" => value.get(which),
+    let (prefix, selector) = step.split_once(':')?;
+    match prefix {
+        "f" => value.get(selector),
         _ => value.as_array()?.get(place_at(value, step)?),
     }
 }
 
-/// The place of the item of a list that a step of FieldsV1 names.
+/// The index of the list item that a FieldsV1 step selects.
 pub(crate) fn place_at(list: &Json, step: &str) -> Option<usize> {
-    let (how, which) = step.split_once(':')?;
+    let (prefix, selector) = step.split_once(':')?;
     let items = list.as_array()?;
-    match how {
-        "i" => which.parse().ok(),
+    match prefix {
+        "i" => selector.parse().ok(),
         "v" => {
-            let wanted: Json = serde_json::from_str(which).ok()?;
-            items.iter().position(|item| *item == wanted)
+            let expected: Json = serde_json::from_str(selector).ok()?;
+            items.iter().position(|item| *item == expected)
         }
         "k" => {
-            let keys: Json = serde_json::from_str(which).ok()?;
+            let keys: Json = serde_json::from_str(selector).ok()?;
             let keys = keys.as_object()?;
-            // A key that the manifest leaves out has its default.
-            let is_it = |item: &Json| keys.iter().all(|(key, value)| item.get(key).is_none_or(|own| own == value));
-            items.iter().position(is_it)
+            // A key that the manifest omits is assumed to have its default value.
+            let has_keys = |item: &Json| keys.iter().all(|(key, value)| item.get(key).is_none_or(|own| own == value));
+            items.iter().position(has_keys)
         }
         _ => None,
     }
@@ -354,7 +361,10 @@ pub(crate) fn claimed(object: &Json, ours: &str, paths: &[FieldPath]) -> Option<
             if entry.is_of(ours) {
                 unite(
                     fields,
-                    &path.iter().rev().fold(serde_json::json!({}), |below, step| serde_json::json!({step: below})),
+                    &path
+                        .iter()
+                        .rev()
+                        .fold(serde_json::json!({}), |children, step| serde_json::json!({step: children})),
                 );
             } else {
                 disown(fields, path);
@@ -365,15 +375,15 @@ pub(crate) fn claimed(object: &Json, ours: &str, paths: &[FieldPath]) -> Option<
     Some(rewritten.collect())
 }
 
-/// Removes a path from a field set, with the parents that it leaves empty. Returns whether it was there.
+/// Removes a path from a field set, along with parents that become empty. Returns whether the path was present.
 fn disown(fields: &mut Json, path: &[String]) -> bool {
     let (Some((step, rest)), Some(fields)) = (path.split_first(), fields.as_object_mut()) else { return false };
-    let Some(below) = fields.get_mut(step) else { return false };
-    let was_there = rest.is_empty() || disown(below, rest);
-    if rest.is_empty() || was_there && is_leaf(below) {
+    let Some(children) = fields.get_mut(step) else { return false };
+    let was_present = rest.is_empty() || disown(children, rest);
+    if rest.is_empty() || was_present && is_leaf(children) {
         fields.remove(step);
     }
-    was_there
+    was_present
 }
 
 #[cfg(test)]
@@ -393,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_of_former_managers_become_ours() {
+    fn takes_over_fields_of_previous_managers() {
         let scaler = json!({"manager": "kubectl", "operation": "Update", "subresource": "scale",
             "fieldsV1": {"f:spec": {"f:replicas": {}}}});
         let live = object(&[
@@ -413,16 +423,16 @@ mod tests {
     }
 
     #[test]
-    fn what_is_released_is_nobody_s() {
+    fn release_removes_our_entries() {
         let of = |manager| entry(manager, "Apply", json!({}));
         let live = object(&[of(OURS), of("drover/main/second"), of("other")]);
         assert_eq!(released(&live, OURS, false), json!([of("drover/main/second"), of("other")]));
-        // Whoever else brought a namespace has let go of it before.
+        // Any other bundle that shared the Namespace has already given it up.
         assert_eq!(released(&live, OURS, true), json!([of("other")]));
     }
 
     #[test]
-    fn of_a_former_manager_what_the_manifest_sets_is_moved_and_the_rest_stays() {
+    fn scoped_takeover_moves_only_fields_in_the_manifest() {
         let port = r#"k:{"port":80,"protocol":"TCP"}"#;
         let other = r#"k:{"port":81,"protocol":"TCP"}"#;
         let fields = json!({
@@ -442,7 +452,7 @@ mod tests {
                 "metadata": {"labels": {"team": "shop"}}});
         let mut live = object(&[entry("kubectl-client-side-apply", "Update", fields)]);
         live["spec"] = json!({"ports": [{"port": 80, "protocol": "TCP", "appProtocol": "http"}]});
-        // That a port is one of TCP is a default, and what it speaks somebody set.
+        // `protocol: TCP` is a default, but `appProtocol` was set by a user.
         let fresh = json!({"spec": {"ports": [{"port": 80, "protocol": "TCP"}]}});
         let own = Own { manifest, fresh };
         let list = taken_over(&live, OURS, "v1", Some(&own), |entry| is_of_people(entry.manager())).unwrap_or_default();
@@ -463,15 +473,15 @@ mod tests {
     }
 
     #[test]
-    fn tools_that_write_manifests_are_told_from_controllers() {
-        let of_people = ["helm", "kubectl-edit", "terraform-provider-helm_v2.13.0_x5", "deploy@node1"];
-        assert_eq!(of_people.into_iter().find(|manager| !is_of_people(manager)), None);
+    fn distinguishes_deployment_tools_from_controllers() {
+        let tools = ["helm", "kubectl-edit", "terraform-provider-helm_v2.13.0_x5", "deploy@node1"];
+        assert_eq!(tools.into_iter().find(|manager| !is_of_people(manager)), None);
         let others = ["kube-controller-manager", "deployment-controller", "cert-manager-certificates-issuing"];
         assert_eq!(others.into_iter().find(|manager| is_of_people(manager)), None);
     }
 
     #[test]
-    fn what_git_drops_a_tool_that_set_it_as_well_lets_go() {
+    fn co_owning_tools_release_fields_removed_from_git() {
         let (port, other) = (r#"k:{"port":80}"#, r#"k:{"port":81}"#);
         let ours = json!({
             "f:metadata": {"f:labels": {"f:a": {}, "f:b": {}}, "f:finalizers": {"v:\"x/y\"": {}}},

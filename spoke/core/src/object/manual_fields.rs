@@ -1,4 +1,4 @@
-//! Finds fields that people added with kubectl, from `managedFields` alone.
+//! Finds fields that users added with kubectl, from `managedFields` alone.
 //!
 //! Controllers have their own field managers, and fields from mutating webhooks have none, so neither counts.
 
@@ -36,25 +36,25 @@ pub(crate) fn find(metadata: &Json) -> Vec<FieldPath> {
 
 /// Collects the outermost fields that the entry created and no bundle owns.
 fn collect(metadata: &Json, fields: &Json, path: &mut FieldPath, found: &mut Vec<FieldPath>) {
-    for (step, below) in fields.as_object().into_iter().flatten().filter(|(step, _)| *step != ".") {
+    for (step, children) in fields.as_object().into_iter().flatten().filter(|(step, _)| *step != ".") {
         path.push(step.clone());
         // Others may have added keys to a map or items to a list that a person created.
-        let has_items = below.as_object().is_some_and(|below| below.keys().any(|step| step.starts_with("k:")));
+        let has_items = children.as_object().is_some_and(|children| children.keys().any(|step| step.starts_with("k:")));
         let is_container = has_items || matches!(step.as_str(), "f:labels" | "f:annotations") || path.len() == 1;
-        let is_leaf = below.as_object().is_none_or(serde_json::Map::is_empty);
-        let is_whole = (is_leaf || below.get(".").is_some()) && !is_container;
+        let is_leaf = children.as_object().is_none_or(serde_json::Map::is_empty);
+        let is_whole = (is_leaf || children.get(".").is_some()) && !is_container;
         if !is_exempt(path) {
             if is_whole && !is_owned_by_bundle(metadata, path) {
                 found.push(path.clone());
             } else {
-                collect(metadata, below, path, found);
+                collect(metadata, children, path, found);
             }
         }
         path.pop();
     }
 }
 
-/// Bookkeeping, instructions to Drover, and a replica count that Git leaves open.
+/// Exempts bookkeeping, Drover's own annotations, and a replica count that Git does not set.
 fn is_exempt(path: &[String]) -> bool {
     let names: Vec<&str> = path.iter().map(|step| step.strip_prefix("f:").unwrap_or(step)).collect();
     match names.as_slice() {
@@ -104,15 +104,15 @@ mod tests {
     }
 
     #[test]
-    fn only_fields_that_people_added_are_found() {
+    fn finds_only_fields_added_with_kubectl() {
         let data = || json!({"f:data": {"f:a": {}, "f:b": {}, "f:c": {}}});
         assert_eq!(found("kubectl-edit", data()), ["f:data f:b", "f:data f:c"]);
         assert_eq!(found("kubectl-client-side-apply", data()), ["f:data f:b"]);
         for manager in ["kube-controller-manager", "kubectl-create", "kubectl-rollout"] {
             assert!(found(manager, data()).is_empty(), "{manager}");
         }
-        let notes = json!({"f:metadata": {"f:annotations": {".": {}, "f:drover.dev/prune": {}, "f:team": {}}}});
-        assert_eq!(found("kubectl-annotate", notes), ["f:metadata f:annotations f:team"]);
+        let annotations = json!({"f:metadata": {"f:annotations": {".": {}, "f:drover.dev/prune": {}, "f:team": {}}}});
+        assert_eq!(found("kubectl-annotate", annotations), ["f:metadata f:annotations f:team"]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
-//! In which order the objects of a bundle are applied; deletion goes backwards.
+//! Orders a bundle's objects into apply stages. Deletion uses the reverse order.
 //!
-//! Namespaces, then CRDs, then everything else by its `drover.dev/order` and, within one number,
-//! by kind as Helm and kubectl order them, then webhook configurations, then hooks that follow all of that.
+//! Namespaces come first, then CRDs, ordinary objects, webhook configurations and post hooks. Ordinary objects are
+//! sorted by `drover.dev/order`, and within one value by kind, as in Helm and kubectl.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ pub use proto_model::apply_order::{ORDER_ANNOTATION, SYNC_WAVE_ANNOTATION};
 use proto_model::{GroupKind, Identity, limits, object};
 use serde_json::Value as Json;
 
-/// One step of applying a bundle. Objects of one stage are applied side by side.
+/// One step of applying a bundle. Objects in the same stage are applied concurrently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stage {
     position: Position,
@@ -20,7 +20,7 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// The stage of an object of this kind with this number.
+    /// The stage for a kind and an order annotation.
     #[must_use]
     pub fn of(kind: &GroupKind, order: i32) -> Self {
         Self { position: position(kind, order), sequence: 0 }
@@ -32,8 +32,8 @@ impl Stage {
         Self { sequence, ..self }
     }
 
-    /// Whether what comes before must also be Healthy before `self` begins: the author has put a
-    /// border between them.
+    /// Whether the previous stage must be Healthy, not just applied, before this one starts. That is the case between
+    /// different order values and after a sequential hook.
     #[must_use]
     pub fn is_after_border(&self, before: &Self) -> bool {
         let (this, previous) = (self.position, before.position);
@@ -46,24 +46,19 @@ impl Stage {
     }
 }
 
-/// The number that an object's author gave, 0 where there is none.
-///
-/// # Errors
-/// The annotation is no whole number.
+/// Parses an object's order annotation; 0 if it has none.
 pub fn number(manifest: &Json) -> Result<i32, String> {
     for name in [ORDER_ANNOTATION, SYNC_WAVE_ANNOTATION] {
         if let Some(text) = object::annotation(manifest, name) {
-            return text
-                .trim()
-                .parse()
-                .map_err(|_| format!("annotation {name} is no whole number; write one, as \"2\""));
+            return text.trim().parse().map_err(|_| format!("annotation {name} must be an integer, such as \"2\""));
         }
     }
     Ok(0)
 }
 
-/// Services that a webhook configuration calls, as namespace and name: until they answer it would refuse what it is
-/// asked about. One that may be ignored, or is asked about nothing, refuses nothing.
+/// The namespace and name of each Service that a webhook configuration calls. Until those are ready, the webhook would
+/// reject every matching request. Webhooks with `failurePolicy: Ignore` or without rules reject nothing and are
+/// skipped.
 #[must_use]
 pub fn called_services(kind: &GroupKind, manifest: &Json) -> Vec<(String, String)> {
     if kind.group != "admissionregistration.k8s.io" {
@@ -71,19 +66,20 @@ pub fn called_services(kind: &GroupKind, manifest: &Json) -> Vec<(String, String
     }
     let webhooks = manifest.get("webhooks").and_then(Json::as_array).into_iter().flatten();
     let text = |service: &Json, key: &str| service.get(key).and_then(Json::as_str).map(str::to_owned);
-    let refuses = |webhook: &&Json| {
-        let is_asked = webhook.get("rules").and_then(Json::as_array).is_some_and(|rules| !rules.is_empty());
-        is_asked && webhook.get("failurePolicy").and_then(Json::as_str) != Some("Ignore")
+    let can_reject = |webhook: &&Json| {
+        let has_rules = webhook.get("rules").and_then(Json::as_array).is_some_and(|rules| !rules.is_empty());
+        has_rules && webhook.get("failurePolicy").and_then(Json::as_str) != Some("Ignore")
     };
-    let called = webhooks.filter(refuses).filter_map(|webhook| {
+    let called = webhooks.filter(can_reject).filter_map(|webhook| {
         let service = webhook.pointer("/clientConfig/service")?;
         Some((text(service, "namespace")?, text(service, "name")?))
     });
     called.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// How long a webhook configuration waits for its Services. The wait ends because some operators read the configuration before they
-/// become ready. It is longer where an unanswered webhook would block built-in kinds for the whole cluster.
+/// How long a webhook configuration waits for its Services. The wait is limited because some operators read the
+/// configuration before they become ready. It is longer if an unavailable webhook would block built-in kinds across the
+/// cluster.
 #[must_use]
 pub fn endpoint_wait_millis(manifest: &Json) -> u64 {
     fn items<'a>(value: &'a Json, key: &str) -> impl Iterator<Item = &'a Json> {
@@ -104,24 +100,22 @@ pub fn endpoint_wait_millis(manifest: &Json) -> u64 {
 #[must_use]
 pub fn is_answered(slice: &Json) -> bool {
     let endpoints = slice.get("endpoints").and_then(Json::as_array).into_iter().flatten();
-    // What says nothing is ready, as Kubernetes has it.
+    // Kubernetes treats a missing `ready` condition as true.
     endpoints.into_iter().any(|one| one.pointer("/conditions/ready").and_then(Json::as_bool).unwrap_or(true))
 }
 
-/// Whether objects of this kind define other kinds.
 #[must_use]
 pub fn is_definition(kind: &GroupKind) -> bool {
     kind.is("apiextensions.k8s.io", "CustomResourceDefinition")
 }
 
-/// Whether objects of this kind bring other kinds by a server of their own.
 #[must_use]
 pub fn is_api_service(kind: &GroupKind) -> bool {
     kind.is("apiregistration.k8s.io", "APIService")
 }
 
-/// Whether an object may be refused for no other reason than that a change of `other`, which is
-/// applied before it, is not there yet.
+/// Whether the API server may reject `object` only because `other`, which comes earlier in the order, has not been
+/// applied yet.
 #[must_use]
 pub fn leans_on(object: &Identity, other: &Identity) -> bool {
     if is_definition(&other.kind) {
@@ -131,12 +125,13 @@ pub fn leans_on(object: &Identity, other: &Identity) -> bool {
     if other.kind.is("", "Namespace") {
         return object.namespace == other.name;
     }
-    let of = |kind: &GroupKind, all: &[(&str, &str)]| all.iter().any(|(group, name)| kind.is(group, name));
+    let is_any_of = |kind: &GroupKind, all: &[(&str, &str)]| all.iter().any(|(group, name)| kind.is(group, name));
     match (object.kind.group.as_str(), object.kind.kind.as_str()) {
-        ("rbac.authorization.k8s.io", _) => {
-            of(&other.kind, &[("rbac.authorization.k8s.io", "Role"), ("rbac.authorization.k8s.io", "ClusterRole")])
-        }
-        ("", "Pod") => of(
+        ("rbac.authorization.k8s.io", _) => is_any_of(
+            &other.kind,
+            &[("rbac.authorization.k8s.io", "Role"), ("rbac.authorization.k8s.io", "ClusterRole")],
+        ),
+        ("", "Pod") => is_any_of(
             &other.kind,
             &[
                 ("", "ServiceAccount"),
@@ -145,7 +140,9 @@ pub fn leans_on(object: &Identity, other: &Identity) -> bool {
                 ("node.k8s.io", "RuntimeClass"),
             ],
         ),
-        ("", "PersistentVolumeClaim") => of(&other.kind, &[("", "LimitRange"), ("storage.k8s.io", "StorageClass")]),
+        ("", "PersistentVolumeClaim") => {
+            is_any_of(&other.kind, &[("", "LimitRange"), ("storage.k8s.io", "StorageClass")])
+        }
         _ => false,
     }
 }
@@ -181,12 +178,12 @@ mod tests {
     }
 
     #[test]
-    fn the_author_does_not_move_what_has_a_fixed_place() {
+    fn order_annotation_does_not_move_namespaces() {
         assert_eq!(stage("v1", "Namespace", 7), stage("v1", "Namespace", 0));
     }
 
     #[test]
-    fn only_the_authors_numbers_make_borders() {
+    fn only_order_annotations_require_health_between_stages() {
         let (config, deployment) = (stage("v1", "ConfigMap", 0), stage("apps/v1", "Deployment", 0));
         assert!(!deployment.is_after_border(&config));
         assert!(stage("v1", "ConfigMap", 1).is_after_border(&deployment));
@@ -198,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_first_may_explain_a_refusal() {
+    fn recognizes_prerequisites() {
         let one = |api: &str, kind: &str, namespace: &str, name: &str| Identity {
             kind: GroupKind::of(api, kind),
             namespace: namespace.into(),

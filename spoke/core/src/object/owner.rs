@@ -1,7 +1,9 @@
-//! Whose an object is: the marks that Drover puts on what it owns, and what they say.
+//! Writes and reads the owner label and annotation that mark an object as managed by Drover.
 //!
-//! An object of a shared kind (namespaces, CRDs) has one label for all its claimants and an
-//! annotation that lists them all, so that claimants apply the same text and do not fight over it.
+//! Namespaces and CRDs can have several owning bundles. They get one common label and an annotation that lists every
+//! owner, so that all owners apply the same manifest and do not overwrite each other.
+//!
+//! The marks alone never prove ownership: an object is recovered or deleted only if Drover also applied it.
 
 use proto_model::protocol_text::{NOT_OWNED, OWNED_BY_BUNDLE};
 use proto_model::{Digest, Identity};
@@ -9,25 +11,24 @@ use serde_json::Value as Json;
 
 use crate::port::{Live, OWNER_ANNOTATION, OWNER_LABEL, OwnerMark};
 
-/// Who says that an object is its own.
+/// A hub and bundle that may own an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Owner<'a> {
-    /// The hub.
     pub hub_id: &'a str,
     /// Full name of the bundle.
     pub bundle: &'a str,
 }
 
-/// Whose a live object is.
+/// The owner of a live object, relative to one bundle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ownership {
-    /// The asking bundle's; for a shared kind, of any bundle of this hub.
+    /// This bundle; for a shared kind, any bundle of this hub.
     Ours,
-    /// Another bundle's of the same hub.
+    /// Another bundle of the same hub.
     OtherBundle(String),
-    /// Of another hub.
+    /// Another hub, by id.
     OtherHub(String),
-    /// Nobody has marked it.
+    /// It has no owner annotation.
     Unmarked,
 }
 
@@ -39,18 +40,18 @@ pub fn label(owner: Owner<'_>, identity: &Identity) -> String {
     hex::encode(&digest.0[..8])
 }
 
-/// The value of [`OWNER_ANNOTATION`] for these claimants, which come in order.
+/// The value of [`OWNER_ANNOTATION`] for these bundles, which must be sorted.
 #[must_use]
-pub fn annotation<'a>(hub_id: &str, incarnation: u64, claimants: impl IntoIterator<Item = &'a str>) -> String {
-    let marks: Vec<OwnerMark> = claimants
+pub fn annotation<'a>(hub_id: &str, incarnation: u64, bundles: impl IntoIterator<Item = &'a str>) -> String {
+    let marks: Vec<OwnerMark> = bundles
         .into_iter()
         .map(|bundle| OwnerMark { hub: hub_id.into(), bundle: bundle.into(), incarnation })
         .collect();
-    // Writing plain structs to memory has no way to fail.
+    // Serializing plain structs to memory cannot fail.
     serde_json::to_string(&marks).unwrap_or_default()
 }
 
-/// Puts label and annotation on a manifest.
+/// Adds the owner label and annotation to a manifest.
 pub fn mark(manifest: &mut Json, label: &str, annotation: &str) {
     for (map, name, value) in [("labels", OWNER_LABEL, label), ("annotations", OWNER_ANNOTATION, annotation)] {
         let Some(metadata) = manifest.get_mut("metadata").and_then(Json::as_object_mut) else {
@@ -67,15 +68,19 @@ pub fn mark(manifest: &mut Json, label: &str, annotation: &str) {
     }
 }
 
-/// Whose a live object is, as its marks say.
+/// Determines a live object's owner from its owner annotation.
 #[must_use]
 pub fn ownership(live: &Live, owner: Owner<'_>) -> Ownership {
-    let mut of_hub = live.owners.iter().filter(|mark| mark.hub == owner.hub_id).peekable();
-    match of_hub.peek() {
+    let mut hub_marks = live.owners.iter().filter(|mark| mark.hub == owner.hub_id).peekable();
+    match hub_marks.peek() {
         Some(_) if live.identity.kind.is_shared() => Ownership::Ours,
         Some(first) => {
             let other = first.bundle.clone();
-            if of_hub.any(|mark| mark.bundle == owner.bundle) { Ownership::Ours } else { Ownership::OtherBundle(other) }
+            if hub_marks.any(|mark| mark.bundle == owner.bundle) {
+                Ownership::Ours
+            } else {
+                Ownership::OtherBundle(other)
+            }
         }
         None => match live.owners.first() {
             Some(mark) => Ownership::OtherHub(mark.hub.clone()),
@@ -84,18 +89,18 @@ pub fn ownership(live: &Live, owner: Owner<'_>) -> Ownership {
     }
 }
 
-/// Why an object that is not ours stops its bundle; `None` where it is ours.
+/// The problem to report for an object that this bundle does not own; `None` if it does.
 #[must_use]
 pub fn objection(ownership: &Ownership, identity: &Identity) -> Option<String> {
     match ownership {
         Ownership::Ours => None,
         Ownership::OtherBundle(bundle) => {
-            Some(format!("{OWNED_BY_BUNDLE}{bundle} of this cluster; remove it from one of the two"))
+            Some(format!("{OWNED_BY_BUNDLE}{bundle} in this cluster; remove it from one of the two bundles"))
         }
         Ownership::OtherHub(hub) => {
-            Some(format!("{NOT_OWNED}: {identity} belongs to hub {hub}; delete it or rename yours"))
+            Some(format!("{NOT_OWNED}: {identity} belongs to hub {hub}; delete it or rename the object in Git"))
         }
-        Ownership::Unmarked => Some(format!("{NOT_OWNED}: {identity}; delete it or rename yours")),
+        Ownership::Unmarked => Some(format!("{NOT_OWNED}: {identity}; delete it or rename the object in Git")),
     }
 }
 
@@ -138,17 +143,17 @@ mod tests {
     }
 
     #[test]
-    fn marks_say_whose_an_object_is() {
-        let of = |kind, owners: &[_]| ownership(&live(kind, owners), WEB);
-        assert_eq!(of("Secret", &[("h", "main/web")]), Ownership::Ours);
-        assert_eq!(of("Secret", &[("h", "main/db")]), Ownership::OtherBundle("main/db".into()));
-        assert_eq!(of("Namespace", &[("h", "main/db")]), Ownership::Ours);
-        assert_eq!(of("Secret", &[("x", "main/web")]), Ownership::OtherHub("x".into()));
-        assert_eq!(of("Namespace", &[]), Ownership::Unmarked);
+    fn annotation_determines_ownership() {
+        let ownership_of = |kind, owners: &[_]| ownership(&live(kind, owners), WEB);
+        assert_eq!(ownership_of("Secret", &[("h", "main/web")]), Ownership::Ours);
+        assert_eq!(ownership_of("Secret", &[("h", "main/db")]), Ownership::OtherBundle("main/db".into()));
+        assert_eq!(ownership_of("Namespace", &[("h", "main/db")]), Ownership::Ours);
+        assert_eq!(ownership_of("Secret", &[("x", "main/web")]), Ownership::OtherHub("x".into()));
+        assert_eq!(ownership_of("Namespace", &[]), Ownership::Unmarked);
     }
 
     #[test]
-    fn marks_are_put_beside_what_is_there() {
+    fn marking_keeps_existing_labels() {
         let mut manifest = json!({"metadata": {"labels": {"a": "b"}, "annotations": null}});
         mark(&mut manifest, "0011", "[]");
         assert_eq!(
@@ -161,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn claimants_of_a_shared_kind_share_the_label() {
+    fn owners_of_a_shared_kind_share_the_label() {
         let namespace = live("Namespace", &[]).identity;
         let secret = live("Secret", &[]).identity;
         let db = Owner { bundle: "main/db", ..WEB };

@@ -1,9 +1,15 @@
-//! The one place through which every deletion passes.
+//! Decides whether an object may be deleted. Every deletion passes through this module.
 //!
-//! Nothing here looks at what is convenient: an object goes only if its identity is in the
-//! inventory, the live object just read has the uid and the owner mark on record, a complete variant
-//! no longer names it (or the bundle itself is to go, or it is made anew at once), and the permit
-//! lets it.
+//! An object is deleted only if all of the following hold:
+//! - its identity is in the inventory;
+//! - the live object, read just now, has the recorded uid and our owner annotation;
+//! - a complete variant no longer contains it, its bundle is being removed, it is being recreated, or it is a finished
+//!   hook;
+//! - no other bundle in the cluster wants it: such an object is transferred, never deleted;
+//! - the permit allows it, unless it is being recreated or is a finished hook;
+//! - deleting it would not also delete foreign objects (see `contents`).
+//!
+//! The delete request carries the uid and resourceVersion as preconditions.
 
 use std::collections::BTreeMap;
 
@@ -15,89 +21,75 @@ use crate::object::contents::Contents;
 use crate::object::owner::{self, Owner, Ownership};
 use crate::port::Live;
 
-/// What gives the right to delete.
+/// The justification for a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Warrant<'a> {
-    /// A complete, verified variant was bound without a gap; whether it still names the object.
+    /// The bundle has a complete, verified variant in which every object was bound.
     Complete {
-        /// Whether the variant names it.
+        /// Whether that variant still contains the object.
         is_named: bool,
-        /// What the assignment lets go.
         permit: &'a Permit,
     },
-    /// The bundle is to be removed.
-    Tombstone {
-        /// What the removal lets go.
-        permit: &'a Permit,
-    },
-    /// It has a field that can't be changed, and is applied again as soon as it is gone.
+    /// The bundle is being removed.
+    Tombstone { permit: &'a Permit },
+    /// An immutable field changed. The object is applied again as soon as it is gone.
     Recreate,
-    /// It is a hook that came to its end and asks to be deleted then.
+    /// It is a finished hook whose delete policy applies.
     Finished,
 }
 
-/// What a deletion may not do, whoever asks.
+/// Other bundles' interests in the object, which override any justification.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Others<'a> {
-    /// A bundle of this cluster that still needs it: another claimant of a shared kind, or the
-    /// owner of something that lives in it.
+    /// A bundle that still needs it: another owner of a shared kind, or the owner of an object that it contains.
     pub needed_by: Option<&'a str>,
-    /// Whether that bundle claims the object itself.
+    /// Whether that bundle owns the object itself.
     pub is_claimed: bool,
-    /// A bundle of this cluster that wants the object: it is handed over, never deleted.
+    /// A bundle that now contains the object. It is transferred to that bundle, never deleted.
     pub heir: Option<&'a str>,
 }
 
-/// An object that shall go.
+/// An object that is a candidate for deletion.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
-    /// Whose it is.
     pub owner: Owner<'a>,
-    /// Which object.
     pub identity: &'a Identity,
-    /// Its line of the inventory, if it has one.
+    /// Its inventory entry, if any.
     pub tracked: Option<&'a Tracked>,
-    /// What was read just now.
+    /// The live object, read just now.
     pub live: Option<&'a Live>,
-    /// By what right.
     pub warrant: Warrant<'a>,
-    /// What it asks for, as it is wanted or was applied.
+    /// Its policy, from the desired manifest or the last apply.
     pub wishes: Wishes,
-    /// Who else has to do with it.
     pub others: Others<'a>,
-    /// What a namespace or a definition would take along, looked up just now; `None`: not yet.
+    /// For a Namespace or CRD, the result of a fresh contents scan; `None` if it has not been scanned yet.
     pub contents: Option<&'a Contents>,
 }
 
-/// What becomes of a request.
+/// The decision about one deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Delete it, if it still is what was judged.
-    Delete {
-        /// The uid.
-        uid: String,
-        /// The resourceVersion.
-        resource_version: String,
-    },
-    /// First it must be known what would go along with it.
+    /// Delete it, with these preconditions.
+    Delete { uid: String, resource_version: String },
+    /// Scan its contents first.
     Survey,
-    /// Nothing is there: it leaves the inventory.
+    /// It does not exist; remove it from the inventory.
     Gone,
-    /// It is not ours (any more): it leaves the inventory and stays in the cluster.
+    /// This bundle does not own it, or no longer does. Remove it from the inventory and leave it in the cluster.
     Release,
-    /// It asks to be kept: our marks are taken off, and it stays.
+    /// Remove our owner marks and leave it in the cluster.
     Keep,
-    /// Not now, and why.
+    /// Try again later, for this reason.
     Wait(String),
-    /// Not with this assignment, and why.
+    /// This assignment does not allow the deletion, for this reason.
     Refuse(String),
 }
 
-/// Judges one deletion.
+/// Decides one deletion. Messages are worded to follow the object's name.
 #[must_use]
 pub fn judge(request: &Request<'_>) -> Verdict {
     let Some(tracked) = request.tracked else {
-        return Verdict::Refuse("is not in the inventory".into());
+        return Verdict::Refuse("is not in the bundle's inventory, so it is not deleted".into());
     };
     let Some(live) = request.live else {
         return Verdict::Gone;
@@ -106,15 +98,15 @@ pub fn judge(request: &Request<'_>) -> Verdict {
     if !is_recorded || owner::ownership(live, request.owner) != Ownership::Ours {
         return Verdict::Release;
     }
-    let Others { needed_by, is_claimed, heir } = request.others;
-    if let Some(bundle) = heir {
-        return Verdict::Wait(format!("goes over to bundle {bundle}, which has not taken it yet"));
+    let Others { needed_by, is_claimed, heir: new_owner } = request.others;
+    if let Some(bundle) = new_owner {
+        return Verdict::Wait(format!("is moving to bundle {bundle}, which has not adopted it yet"));
     }
     if let Some(bundle) = needed_by {
         if is_claimed {
             return Verdict::Release;
         }
-        return Verdict::Wait(format!("is still needed by objects of bundle {bundle}"));
+        return Verdict::Wait(format!("is not deleted yet because objects of bundle {bundle} still need it"));
     }
     if live.hands_off {
         return Verdict::Wait(HANDS_OFF.into());
@@ -122,18 +114,22 @@ pub fn judge(request: &Request<'_>) -> Verdict {
     let kind = &request.identity.kind;
     let is_recreated = matches!(request.warrant, Warrant::Recreate | Warrant::Finished);
     match careful(&request.wishes, live) {
-        Prune::Keep if is_recreated => return Verdict::Refuse("asks to be kept, and can't be changed as it is".into()),
+        Prune::Keep if is_recreated => {
+            return Verdict::Refuse(
+                "must be recreated, but is annotated to be kept; revert the change or delete it manually".into(),
+            );
+        }
         Prune::Keep => return Verdict::Keep,
         Prune::Confirm if !is_confirmed(&request.warrant) => {
             return Verdict::Refuse(
-                "asks for somebody's word before it goes: `drover rollout approve BUNDLE --deletions`".into(),
+                "needs approval to be deleted; run `drover rollout approve BUNDLE --deletions`".into(),
             );
         }
         _ => {}
     }
     match request.warrant {
         Warrant::Complete { is_named: true, .. } => {
-            return Verdict::Refuse("is named by the variant".into());
+            return Verdict::Refuse("is still part of the bundle, so it is not deleted".into());
         }
         Warrant::Complete { permit, .. } | Warrant::Tombstone { permit } => {
             if permit.orphan {
@@ -143,14 +139,16 @@ pub fn judge(request: &Request<'_>) -> Verdict {
                 return Verdict::Refuse(refusal);
             }
             if permit.deletions == 0 {
-                return Verdict::Refuse("the assignment lets nothing go".into());
+                return Verdict::Refuse("is not deleted because the assignment's permit allows no deletions".into());
             }
         }
         Warrant::Recreate if request.wishes.replacing(kind) == Replace::Never => {
-            return Verdict::Refuse(format!("{kind} is not made anew"));
+            return Verdict::Refuse(format!("is not recreated because the replace policy for this {kind} is `never`"));
         }
         Warrant::Finished if assign::is_protected(kind) => {
-            return Verdict::Refuse(format!("a {kind} is not deleted because a hook ended"));
+            return Verdict::Refuse(format!(
+                "is a finished hook, but is not deleted because {kind} is a protected kind"
+            ));
         }
         Warrant::Recreate | Warrant::Finished => {}
     }
@@ -161,29 +159,27 @@ pub fn judge(request: &Request<'_>) -> Verdict {
     }
 }
 
-/// Why nothing is done to an object on which somebody asked for it.
-pub const HANDS_OFF: &str = "is left alone, as its annotation drover.dev/reconcile: disabled asks";
+/// The problem reported for an object with reconciliation disabled.
+pub const HANDS_OFF: &str = "is not reconciled because it has the annotation drover.dev/reconcile: disabled";
 
-/// What it asks for when it shall go: where Git and the live object differ, the more careful word counts.
-fn careful(wishes: &Wishes, live: &Live) -> Prune {
-    wishes.prune.max(live.prune)
+/// If Git and the live object specify different prune policies, the safer one wins.
+fn careful(policy: &Wishes, live: &Live) -> Prune {
+    policy.prune.max(live.prune)
 }
 
-fn is_confirmed(warrant: &Warrant<'_>) -> bool {
-    match warrant {
+fn is_confirmed(justification: &Warrant<'_>) -> bool {
+    match justification {
         Warrant::Complete { permit, .. } | Warrant::Tombstone { permit } => permit.confirmed,
         Warrant::Recreate | Warrant::Finished => false,
     }
 }
 
-/// Whether a permit allows all of these to go beside what went by it before; counted before the first of them goes.
-///
-/// # Errors
-/// What the permit lacks, for people.
-pub fn allow<'a>(permit: &Permit, spent: u64, going: impl IntoIterator<Item = &'a Identity>) -> Result<(), String> {
+/// Checks that a permit covers all of these deletions in addition to the `spent` ones. Call it before deleting the
+/// first.
+pub fn allow<'a>(permit: &Permit, spent: u64, deletions: impl IntoIterator<Item = &'a Identity>) -> Result<(), String> {
     let mut count = 0_u64;
     let mut protected: BTreeMap<&GroupKind, u64> = BTreeMap::new();
-    for identity in going {
+    for identity in deletions {
         count += 1;
         if refuse_protected(&identity.kind, permit).is_some() {
             *protected.entry(&identity.kind).or_default() += 1;
@@ -192,14 +188,16 @@ pub fn allow<'a>(permit: &Permit, spent: u64, going: impl IntoIterator<Item = &'
     let left = permit.deletions.saturating_sub(spent);
     if count > left {
         return Err(match spent {
-            0 => format!("{count} objects would be deleted, and the assignment lets {left} go; nothing was deleted"),
-            _ => format!("{count} more objects would be deleted, and the assignment lets {left} more go"),
+            0 => format!(
+                "{count} objects would be deleted, but the assignment's permit allows {left}; nothing was deleted"
+            ),
+            _ => format!("{count} more objects would be deleted, but the assignment's permit allows only {left} more"),
         });
     }
     match protected.iter().next() {
         Some((kind, count)) => Err(format!(
-            "{count} of the protected kind {kind} would be deleted, and the assignment does not \
-             let them go; nothing was deleted"
+            "{count} objects of the protected kind {kind} would be deleted, but the assignment's permit does \
+                 not allow that kind; nothing was deleted"
         )),
         None => Ok(()),
     }
@@ -207,7 +205,7 @@ pub fn allow<'a>(permit: &Permit, spent: u64, going: impl IntoIterator<Item = &'
 
 fn refuse_protected(kind: &GroupKind, permit: &Permit) -> Option<String> {
     (assign::is_protected(kind) && !permit.protected.contains(kind))
-        .then(|| format!("the assignment does not let the protected kind {kind} go"))
+        .then(|| format!("is not deleted because the assignment's permit does not allow the protected kind {kind}"))
 }
 
 #[cfg(test)]
@@ -278,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_must_hold() {
+    fn deletes_only_when_every_condition_holds() {
         let delete = Verdict::Delete { uid: "u".into(), resource_version: "1".into() };
         assert_eq!(judged(&case("ConfigMap")), delete);
 
@@ -286,7 +284,7 @@ mod tests {
         named.is_named = true;
         assert!(matches!(judged(&named), Verdict::Refuse(_)));
 
-        // Whatever else it lets go: what is to stay stays.
+        // Orphaning takes precedence over the allowed deletions.
         let mut orphaned = case("ConfigMap");
         orphaned.permit.orphan = true;
         assert_eq!(judged(&orphaned), Verdict::Keep);
@@ -315,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn protected_kinds_need_their_own_word() {
+    fn protected_kinds_must_be_listed_in_the_permit() {
         let mut claim = case("PersistentVolumeClaim");
         assert!(matches!(judged(&claim), Verdict::Refuse(_)));
         claim.permit.protected.insert(claim.identity.kind.clone());
@@ -323,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn shared_objects_stay_for_those_who_need_them() {
+    fn keeps_shared_objects_that_other_bundles_need() {
         let mut shared = case("Namespace");
         shared.permit.protected.insert(shared.identity.kind.clone());
         shared.others.needed_by = Some("main/db");
@@ -333,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn what_takes_others_along_goes_only_when_nothing_foreign_is_in_it() {
+    fn deletes_namespaces_and_crds_only_without_foreign_contents() {
         for kind in ["Namespace", "CustomResourceDefinition"] {
             let mut shared = case(kind);
             if kind != "Namespace" {
@@ -346,47 +344,47 @@ mod tests {
             assert!(matches!(judged(&shared), Verdict::Wait(why) if why.contains("ConfigMap shop/x")));
             shared.contents = Some(Contents::default());
             assert_eq!(judged(&shared), Verdict::Delete { uid: "u".into(), resource_version: "1".into() });
-            // Whatever it holds, the permit comes first.
+            // The permit is checked before the contents.
             shared.permit.deletions = 0;
             assert!(matches!(judged(&shared), Verdict::Refuse(_)));
         }
     }
 
     #[test]
-    fn what_asks_to_be_kept_or_confirmed_is() {
+    fn honours_keep_confirm_and_disabled_annotations() {
         let mut kept = case("ConfigMap");
         kept.wishes.prune = Prune::Keep;
         assert_eq!(judged(&kept), Verdict::Keep);
 
-        let mut asking = case("ConfigMap");
-        asking.wishes.prune = Prune::Confirm;
-        assert!(matches!(judged(&asking), Verdict::Refuse(why) if why.contains("approve")));
-        asking.permit.confirmed = true;
-        assert!(matches!(judged(&asking), Verdict::Delete { .. }));
+        let mut needs_approval = case("ConfigMap");
+        needs_approval.wishes.prune = Prune::Confirm;
+        assert!(matches!(judged(&needs_approval), Verdict::Refuse(why) if why.contains("approve")));
+        needs_approval.permit.confirmed = true;
+        assert!(matches!(judged(&needs_approval), Verdict::Delete { .. }));
 
-        // Somebody asked on the live object itself.
+        // The annotation is only on the live object.
         let mut live = case("ConfigMap");
         if let Some(live) = &mut live.live {
             live.prune = Prune::Keep;
         }
         assert_eq!(judged(&live), Verdict::Keep);
 
-        let mut off = case("ConfigMap");
-        if let Some(live) = &mut off.live {
+        let mut disabled = case("ConfigMap");
+        if let Some(live) = &mut disabled.live {
             live.hands_off = true;
         }
-        assert!(matches!(judged(&off), Verdict::Wait(why) if why.contains("reconcile")));
+        assert!(matches!(judged(&disabled), Verdict::Wait(why) if why.contains("reconcile")));
     }
 
     #[test]
-    fn what_another_bundle_wants_is_handed_over() {
+    fn transfers_objects_that_another_bundle_wants() {
         let mut moved = case("ConfigMap");
         moved.others.heir = Some("main/db");
         assert!(matches!(judged(&moved), Verdict::Wait(why) if why.contains("main/db")));
     }
 
     #[test]
-    fn the_permit_counts_before_the_first_goes() {
+    fn checks_the_permit_for_the_whole_batch() {
         let (one, two) = (case("ConfigMap").identity, case("Namespace").identity);
         let permit = Permit { deletions: 1, protected: BTreeSet::new(), ..Permit::default() };
         assert_eq!(allow(&permit, 0, [&one]), Ok(()));
@@ -395,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn only_some_kinds_are_made_anew() {
+    fn does_not_recreate_a_config_map_by_default() {
         let case = case("ConfigMap");
         let verdict = judge(&Request {
             owner: OWNER,

@@ -1,17 +1,17 @@
-//! Autoscalers: what they scale is theirs to count.
+//! Recognizes autoscalers and their targets, so that Drover leaves those replica counts to the autoscaler.
 
 use proto_model::{GroupKind, Identity};
 use serde_json::Value as Json;
 
 use crate::port::Kind;
 
-/// The kinds that scale others, at the versions at which they are looked up.
+/// The autoscaler kinds, at the versions used to list them.
 pub(crate) fn kinds() -> [Kind; 2] {
     let kind = |api: &str, kind: &str, version: &str| Kind { kind: GroupKind::of(api, kind), version: version.into() };
     [kind("autoscaling/v2", "HorizontalPodAutoscaler", "v2"), kind("keda.sh/v1alpha1", "ScaledObject", "v1alpha1")]
 }
 
-/// What an autoscaler scales; `None` for every other object.
+/// The object that an autoscaler scales; `None` if the manifest is not an autoscaler.
 pub(crate) fn target(identity: &Identity, manifest: &Json) -> Option<Identity> {
     if !kinds().iter().any(|kind| kind.kind == identity.kind) {
         return None;
@@ -24,7 +24,7 @@ pub(crate) fn target(identity: &Identity, manifest: &Json) -> Option<Identity> {
     Some(Identity { kind, namespace: identity.namespace.clone(), name: text("name")?.to_owned() })
 }
 
-/// Whether a live object's replicas were set by something that scales, and by no person.
+/// Whether an autoscaler, as opposed to `kubectl scale`, set a live object's replicas.
 pub(crate) fn has_set(metadata: &Json) -> bool {
     let entries = metadata.get("managedFields").and_then(Json::as_array).into_iter().flatten();
     entries.into_iter().any(|entry| {
@@ -42,26 +42,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scalers_name_what_they_scale() {
-        let one = |api: &str, kind: &str, name: &str| Identity {
+    fn finds_the_scale_target() {
+        let identity = |api: &str, kind: &str, name: &str| Identity {
             kind: GroupKind::of(api, kind),
             namespace: "shop".into(),
             name: name.into(),
         };
-        let hpa = one("autoscaling/v1", "HorizontalPodAutoscaler", "h");
+        let hpa = identity("autoscaling/v1", "HorizontalPodAutoscaler", "h");
         let manifest =
             json!({"spec": {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db"}}});
-        assert_eq!(target(&hpa, &manifest), Some(one("apps/v1", "StatefulSet", "db")));
-        let keda = one("keda.sh/v1alpha1", "ScaledObject", "k");
+        assert_eq!(target(&hpa, &manifest), Some(identity("apps/v1", "StatefulSet", "db")));
+        let keda = identity("keda.sh/v1alpha1", "ScaledObject", "k");
         assert_eq!(
             target(&keda, &json!({"spec": {"scaleTargetRef": {"name": "web"}}})),
-            Some(one("apps/v1", "Deployment", "web"))
+            Some(identity("apps/v1", "Deployment", "web"))
         );
-        assert_eq!(target(&one("apps/v1", "Deployment", "web"), &manifest), None);
+        assert_eq!(target(&identity("apps/v1", "Deployment", "web"), &manifest), None);
     }
 
     #[test]
-    fn who_scales_by_hand_is_no_scaler() {
+    fn kubectl_scale_is_not_an_autoscaler() {
         let metadata = |manager: &str, subresource: &str| {
             json!({"managedFields": [{"manager": manager, "subresource": subresource, "operation": "Update",
                 "fieldsV1": {"f:spec": {"f:replicas": {}}}}]})

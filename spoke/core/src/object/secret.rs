@@ -1,12 +1,11 @@
-//! Secrets written as plain text.
+//! Converts a Secret's `stringData` to `data` before it is applied.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value as Json};
 
-/// Turns `stringData` of a Secret into `data`, as the API server would: there only `data` is kept,
-/// so only of `data` can be seen that somebody changed it. What the server would refuse is left for
-/// it to refuse.
+/// Merges `stringData` into `data`, as the API server would. The server stores only `data`, so drift can be detected
+/// only there. An invalid Secret is left for the server to reject.
 pub(crate) fn encode(manifest: &mut Json) {
     let is_secret = manifest.get("apiVersion").is_some_and(|version| version == "v1")
         && manifest.get("kind").is_some_and(|kind| kind == "Secret");
@@ -48,18 +47,18 @@ mod tests {
     }
 
     #[test]
-    fn plain_text_becomes_data_and_wins() {
+    fn string_data_is_encoded_and_overrides_data() {
         let secret = json!({"apiVersion": "v1", "kind": "Secret", "data": {"a": "b2xk", "b": "a2VwdA=="},
             "stringData": {"a": "new", "c": "ü", "none": null}});
-        let wanted = json!({"apiVersion": "v1", "kind": "Secret",
+        let expected = json!({"apiVersion": "v1", "kind": "Secret",
             "data": {"a": "bmV3", "b": "a2VwdA==", "c": "w7w="}});
-        assert_eq!(encoded(secret), wanted);
+        assert_eq!(encoded(secret), expected);
         let bare = json!({"apiVersion": "v1", "kind": "Secret", "data": null, "stringData": {"a": ""}});
         assert_eq!(encoded(bare)["data"], json!({"a": ""}));
     }
 
     #[test]
-    fn everything_else_is_left() {
+    fn leaves_other_and_invalid_manifests_unchanged() {
         for manifest in [
             json!({"apiVersion": "v1", "kind": "ConfigMap", "stringData": {"a": "x"}}),
             json!({"apiVersion": "example.com/v1", "kind": "Secret", "stringData": {"a": "x"}}),

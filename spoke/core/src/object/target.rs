@@ -1,5 +1,5 @@
-//! What a bundle wants in this cluster: each object of its variant, bound, with its identity, stage
-//! and digest. The bound objects themselves are not kept.
+//! Computes a bundle's desired objects in this cluster: binds each object of its variant and records its identity,
+//! stage and digest. The bound manifests themselves are not retained.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,72 +14,66 @@ use crate::object::order::{self, Stage};
 use crate::object::{scaler, secret};
 use crate::port::Kind;
 
-/// Scopes of kinds as far as they are known: `true` for kinds that live in namespaces.
+/// The known scopes of kinds: `true` if namespaced.
 pub type Scopes = BTreeMap<Kind, bool>;
 
-/// One object that a bundle wants.
+/// One desired object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// Its place in the list of bound objects.
+    /// Its index in the list of bound manifests.
     pub index: usize,
     /// API version.
     pub version: String,
-    /// Stage.
     pub stage: Stage,
-    /// The author's number in the stage.
+    /// The value of its order annotation.
     pub order: i32,
-    /// Digest of the bound object without marks.
+    /// Digest of the bound manifest, without owner marks.
     pub content: Digest,
-    /// What its annotations ask for.
     pub wishes: Wishes,
-    /// Services that must have endpoints before it is made: those that a webhook configuration calls, as namespace and
-    /// name.
+    /// For a webhook configuration, the namespace and name of each Service that must have endpoints before it is
+    /// created.
     pub calls: Vec<(String, String)>,
-    /// Whether it is a Job that is cleaned away once it has ended.
+    /// Whether it is a Job with `ttlSecondsAfterFinished`.
     pub expires: bool,
     /// How long it waits for `calls`.
     pub endpoint_wait_millis: u64,
-    /// Its part in the current hook run.
+    /// Its role in the current hook run.
     pub role: Role,
     /// JSON pointers of the fields that its bundle ignores.
     pub ignored: Vec<String>,
-    /// Whether fields that people add are removed.
+    /// Whether manually added fields are removed (`drift: strict`).
     pub is_strict: bool,
     /// Whether the manifest sets `spec.replicas`.
     pub sets_replicas: bool,
 }
 
-/// What a bundle wants, as far as the kinds of its objects are known.
+/// A bundle's desired objects. Those of unknown kinds are listed separately.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// By identity.
     pub targets: BTreeMap<Identity, Target>,
-    /// Kinds whose scope is not known, with one object of each.
+    /// Kinds whose scope is unknown, each with one example object.
     pub unknown: BTreeMap<Kind, Identity>,
-    /// All objects of those kinds, by kind and name: where they belong is not known yet.
+    /// The kind and name of every object of those kinds. Their namespace is not known yet.
     pub unplaced: BTreeSet<(GroupKind, String)>,
-    /// Namespaces that objects were put into by the bundle's settings, and that it does not bring.
+    /// The bundle's default namespace, if objects use it and the bundle has no manifest for it. The spoke creates it.
     pub namespace: Option<String>,
-    /// Namespaces that the bundle brings.
+    /// The Namespaces that the bundle has manifests for.
     pub brings: BTreeSet<String>,
-    /// Kinds that the bundle defines, with the definition of each.
+    /// The kinds that the bundle defines, each with its CRD.
     pub defines: BTreeMap<GroupKind, Identity>,
-    /// What its autoscalers scale.
+    /// The targets of the bundle's autoscalers.
     pub scales: BTreeSet<Identity>,
 }
 
-/// Binds all objects of a bundle, in the order of its variant, with namespaces filled in, the
-/// digests of what pods use stamped on their templates, and plain text of Secrets encoded.
-///
-/// # Errors
-/// A problem for each object that does not bind.
+/// Binds all objects of a bundle in variant order, fills in namespaces, stamps pod templates and encodes `stringData`.
+/// Fails with one problem per object that cannot be bound.
 pub fn bind_all(content: &Content, variables: &Variables, scopes: &Scopes) -> Result<Vec<Json>, Vec<ObjectProblem>> {
     let variant = content.variant();
     let mut bound = Vec::with_capacity(variant.objects.len());
     let mut was_bound = Vec::with_capacity(variant.objects.len());
     let mut problems = Vec::new();
     for digest in &variant.objects {
-        // A Content holds every body of its variant.
+        // A `Content` contains every body of its variant.
         let Some(body) = content.body(digest) else {
             continue;
         };
@@ -114,12 +108,11 @@ pub fn bind_all(content: &Content, variables: &Variables, scopes: &Scopes) -> Re
     Ok(bound)
 }
 
-/// What can be told of the objects of content that does not bind: their kinds, and names that have no variable in them.
+/// The objects of a variant that fails to bind, as far as they are known: their kinds, and any names without variables.
 #[derive(Debug)]
 pub struct Mentioned(BTreeSet<(GroupKind, Option<String>)>);
 
 impl Mentioned {
-    /// Reads all objects of the content.
     #[must_use]
     pub fn of(content: &Content) -> Self {
         let mention = |digest: &Digest| {
@@ -130,20 +123,17 @@ impl Mentioned {
         Self(content.variant().objects.iter().filter_map(mention).collect())
     }
 
-    /// Whether one of them may turn out to be this object.
+    /// Whether one of the objects could have this identity once it is bound.
     #[must_use]
     pub fn may_be(&self, identity: &Identity) -> bool {
         [None, Some(identity.name.clone())].into_iter().any(|name| self.0.contains(&(identity.kind.clone(), name)))
     }
 }
 
-/// What a bundle wants, of its bound objects.
-///
-/// # Errors
-/// A problem for each object that can't be placed, or stands in the way of another.
+/// Builds the desired state from bound manifests. Fails with one problem per invalid or duplicate object.
 pub fn wanted(bound: &[Json], namespace: Option<&str>, scopes: &Scopes) -> Result<Wanted, Vec<ObjectProblem>> {
     let defined = defined_scopes(bound);
-    let mut wanted = Wanted::default();
+    let mut desired = Wanted::default();
     let mut problems = Vec::new();
     let mut problem = |identity: Option<Identity>, message: String| {
         problems.push(ObjectProblem { object: identity, is_final: true, message: cut(&message) });
@@ -165,23 +155,23 @@ pub fn wanted(bound: &[Json], namespace: Option<&str>, scopes: &Scopes) -> Resul
             }
         };
         if scope(&kind, scopes, &defined).is_none() {
-            wanted.unplaced.insert((identity.kind.clone(), identity.name.clone()));
-            wanted.unknown.entry(kind).or_insert(identity);
+            desired.unplaced.insert((identity.kind.clone(), identity.name.clone()));
+            desired.unknown.entry(kind).or_insert(identity);
             continue;
         }
         if order::is_definition(&identity.kind)
             && let Some((kind, _)) = defined_scope(manifest)
         {
-            wanted.defines.insert(kind, identity.clone());
+            desired.defines.insert(kind, identity.clone());
         }
-        let wishes = match Wishes::read(manifest) {
-            Ok(wishes) => wishes,
+        let policy = match Wishes::read(manifest) {
+            Ok(policy) => policy,
             Err(bad) => {
                 problem(Some(identity), bad.to_string());
                 continue;
             }
         };
-        wanted.scales.extend(scaler::target(&identity, manifest));
+        desired.scales.extend(scaler::target(&identity, manifest));
         let target = Target {
             index,
             endpoint_wait_millis: order::endpoint_wait_millis(manifest),
@@ -189,7 +179,7 @@ pub fn wanted(bound: &[Json], namespace: Option<&str>, scopes: &Scopes) -> Resul
             ignored: Vec::new(),
             is_strict: false,
             sets_replicas: !manifest["spec"]["replicas"].is_null(),
-            wishes,
+            wishes: policy,
             calls: order::called_services(&identity.kind, manifest),
             version: kind.version,
             stage: Stage::of(&identity.kind, order),
@@ -197,22 +187,25 @@ pub fn wanted(bound: &[Json], namespace: Option<&str>, scopes: &Scopes) -> Resul
             content: Digest::of_json(manifest),
             expires: manifest.pointer("/spec/ttlSecondsAfterFinished").is_some_and(|ttl| !ttl.is_null()),
         };
-        if wanted.targets.insert(identity.clone(), target).is_some() {
-            problem(Some(identity), "is in the bundle twice once variables are bound".into());
+        if desired.targets.insert(identity.clone(), target).is_some() {
+            problem(
+                Some(identity),
+                "appears twice in the bundle after variables are bound; rename or remove one".into(),
+            );
         }
     }
     if !problems.is_empty() {
         return Err(problems);
     }
-    let namespaces = wanted.targets.keys().filter(|identity| identity.kind.is("", "Namespace"));
-    wanted.brings = namespaces.map(|identity| identity.name.clone()).collect();
-    let is_used = |name: &str| wanted.targets.keys().any(|identity| identity.namespace == name);
-    wanted.namespace = namespace.filter(|name| !wanted.brings.contains(*name) && is_used(name)).map(str::to_owned);
-    Ok(wanted)
+    let namespaces = desired.targets.keys().filter(|identity| identity.kind.is("", "Namespace"));
+    desired.brings = namespaces.map(|identity| identity.name.clone()).collect();
+    let is_used = |name: &str| desired.targets.keys().any(|identity| identity.namespace == name);
+    desired.namespace = namespace.filter(|name| !desired.brings.contains(*name) && is_used(name)).map(str::to_owned);
+    Ok(desired)
 }
 
 impl Wanted {
-    /// Notes on each target the settings of its bundle that concern it.
+    /// Copies the bundle settings that apply to each target onto it.
     pub(crate) fn apply_settings(&mut self, settings: &Settings, bound: &[Json]) {
         for (identity, target) in &mut self.targets {
             let Some(manifest) = bound.get(target.index) else { continue };
@@ -226,7 +219,7 @@ impl Wanted {
 
 /// The scopes of manifests whose namespaces are already filled in.
 pub(crate) fn scopes_of(placed: &[Json]) -> Scopes {
-    placed.iter().filter_map(|one| Some((kind_of(one)?, one["metadata"]["namespace"].is_string()))).collect()
+    placed.iter().filter_map(|item| Some((kind_of(item)?, item["metadata"]["namespace"].is_string()))).collect()
 }
 
 /// Kind and version of a manifest.
@@ -236,7 +229,7 @@ fn kind_of(manifest: &Json) -> Option<Kind> {
     Some(Kind { kind: GroupKind::of(api_version, manifest.get("kind")?.as_str()?), version })
 }
 
-/// Scopes of the kinds that the bundle itself defines: known before the cluster knows them.
+/// The scopes of the kinds that the bundle's own CRDs define. These are known before the cluster serves the kinds.
 fn defined_scopes(bound: &[Json]) -> BTreeMap<GroupKind, bool> {
     bound.iter().filter_map(defined_scope).collect()
 }
@@ -258,15 +251,16 @@ fn scope(kind: &Kind, scopes: &Scopes, defined: &BTreeMap<GroupKind, bool>) -> O
     }
 }
 
-/// Gives a namespaced object without namespace the bundle's; takes it from any other.
+/// Sets the default namespace on a namespaced object that has none, and removes the namespace from a cluster-scoped
+/// object.
 fn place(manifest: &mut Json, namespaced: bool, namespace: Option<&str>) {
     let Some(metadata) = manifest.get_mut("metadata").and_then(Json::as_object_mut) else {
         return;
     };
-    let has_one = metadata.get("namespace").and_then(Json::as_str).is_some_and(|name| !name.is_empty());
+    let has_namespace = metadata.get("namespace").and_then(Json::as_str).is_some_and(|name| !name.is_empty());
     if !namespaced {
         metadata.remove("namespace");
-    } else if !has_one {
+    } else if !has_namespace {
         metadata.insert("namespace".into(), namespace.unwrap_or("default").into());
     }
 }
@@ -282,12 +276,13 @@ mod tests {
     use super::*;
 
     fn content(manifests: &[Json], namespace: Option<&str>) -> Content {
-        let objects: Vec<Object> = manifests.iter().map(|one| Object::new(one).unwrap()).collect();
+        let objects: Vec<Object> = manifests.iter().map(|item| Object::new(item).unwrap()).collect();
         let variant = Variant {
             settings: Settings { namespace: namespace.map(Into::into), ..Settings::default() },
             objects: objects.iter().map(|object| object.digest).collect(),
         };
-        let body = |digest: &Digest| objects.iter().find(|one| one.digest == *digest).map(|one| Arc::clone(&one.body));
+        let body =
+            |digest: &Digest| objects.iter().find(|item| item.digest == *digest).map(|item| Arc::clone(&item.body));
         Content::new(variant, body).unwrap()
     }
 
@@ -306,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn namespaces_are_filled_in_and_taken_away() {
+    fn sets_and_removes_namespaces_by_scope() {
         let mut role = manifest("rbac.authorization.k8s.io/v1", "ClusterRole", "r");
         role["metadata"]["namespace"] = "odd".into();
         let manifests = [manifest("v1", "ConfigMap", "c"), role];
@@ -320,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_that_the_bundle_brings_is_not_made_beforehand() {
+    fn namespace_with_a_manifest_is_not_created_implicitly() {
         let manifests = [manifest("v1", "ConfigMap", "c"), manifest("v1", "Namespace", "shop")];
         let found = plan(&manifests, Some("shop")).unwrap();
         assert_eq!(found.namespace, None);
@@ -328,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_are_known_from_the_bundles_own_definitions() {
+    fn learns_scopes_from_the_bundles_own_crds() {
         let widget = manifest("example.com/v1", "Widget", "w");
         let found = plan(std::slice::from_ref(&widget), None).unwrap();
         assert_eq!(found.unknown.len(), 1);
@@ -342,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn text_of_a_secret_is_bound_and_then_encoded() {
+    fn binds_string_data_before_encoding_it() {
         let mut secret = manifest("v1", "Secret", "s");
         secret["stringData"] = json!({"key": "store ${store}", "other": "${other}"});
         let binds = BTreeMap::from([("store".to_owned(), proto_model::variant::Binds::default())]);
@@ -356,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn two_objects_under_one_identity_are_a_problem() {
+    fn rejects_duplicate_identities() {
         let mut other = manifest("v1", "ConfigMap", "c");
         other["metadata"]["namespace"] = "default".into();
         let problems = plan(&[manifest("v1", "ConfigMap", "c"), other], None).unwrap_err();

@@ -1,5 +1,7 @@
-//! Putting a change together: its head, the variants and bodies that follow, and the proof that
-//! what came is what was meant.
+//! Assembles a delta from its header and the variants and bodies that follow, and verifies each part against its
+//! digest.
+//!
+//! Errors are the text of the Nack to the hub. A rejected delta changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,23 +16,23 @@ use crate::ledger::pack::Content;
 use crate::ledger::{self, Ledger};
 use crate::session::unpack::unpack;
 
-/// The complete variants that the spoke holds, by bundle.
+/// The spoke's stored variants with their bodies, by bundle.
 pub type Contents = BTreeMap<String, Content>;
 
-/// A change that is complete: what the ledger must say, and what it must hold.
+/// A complete, verified delta, ready to be written to the ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The ledger afterwards.
+    /// The new ledger root.
     pub ledger: Ledger,
-    /// Complete variants of bundles that had another one or none.
+    /// The content of each bundle whose variant is new or changed.
     pub fresh: Contents,
     /// Bundles whose entry is new or changed.
     pub set: BTreeSet<String>,
-    /// Bundles that are no longer known.
+    /// Bundles to drop from the ledger.
     pub forget: Vec<String>,
 }
 
-/// A change whose parts are coming in.
+/// A delta whose parts are still arriving.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inbox {
     delta: Delta,
@@ -38,35 +40,31 @@ pub struct Inbox {
     bodies: BTreeMap<Digest, Arc<[u8]>>,
     missing_variants: BTreeSet<Digest>,
     missing_bodies: BTreeSet<Digest>,
-    // Parts that came against a base that did not fit; a second time is an error.
+    // Parts that failed to decompress against their base once. A second failure is an error.
     misfits: BTreeSet<Digest>,
     bytes: usize,
 }
 
 impl Inbox {
-    /// The fence that the change brings.
     #[must_use]
     pub fn fence(&self) -> &Fence {
         &self.delta.fence
     }
 
-    /// Checks the head of a change against what is held; `None` where all of it is held already.
-    ///
-    /// # Errors
-    /// Why it is refused, for the hub. Nothing changes then.
+    /// Validates a delta's header against the ledger; `None` if the ledger already contains the delta.
     pub fn open(delta: Delta, ledger: &Ledger, contents: &Contents) -> Result<Option<Self>, String> {
         let root = ledger.root();
         let is_same = delta.root == root || Some(delta.root) == ledger.root_with_lost();
         ledger.fence.admits(&delta.fence, is_same).map_err(|error| error.to_string())?;
         if delta.fence.hub_id.is_empty() {
-            return Err("the change names no hub".into());
+            return Err("the delta has no hub id".into());
         }
         if delta.fence == ledger.fence && delta.root == root {
             return Ok(None);
         }
         if delta.base != root {
             return Err(format!(
-                "the change is for root {}, and this cluster holds {}",
+                "the delta is based on root {}, but this cluster's ledger has root {}",
                 delta.base.short(),
                 root.short()
             ));
@@ -85,19 +83,17 @@ impl Inbox {
         Ok(Some(inbox))
     }
 
-    /// The generation that the change leads to.
     #[must_use]
     pub fn generation(&self) -> u64 {
         self.delta.fence.generation
     }
 
-    /// Whether all parts are here.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.missing_variants.is_empty() && self.missing_bodies.is_empty()
     }
 
-    /// What has not come, at most [`limits::SYNC_NEED_DIGESTS_MAX`] digests.
+    /// The missing variants and bodies, at most [`limits::SYNC_NEED_DIGESTS_MAX`] digests in total.
     #[must_use]
     pub fn missing(&self) -> (Vec<Digest>, Vec<Digest>) {
         let cap = limits::SYNC_NEED_DIGESTS_MAX;
@@ -106,10 +102,7 @@ impl Inbox {
         (variants, bodies)
     }
 
-    /// Takes a variant. One that nobody asked for is ignored.
-    ///
-    /// # Errors
-    /// Why the change is refused.
+    /// Adds a variant. One that the delta does not need is ignored.
     pub fn take_variant(&mut self, part: &VariantPart, contents: &Contents) -> Result<(), String> {
         if !self.missing_variants.contains(&part.digest) {
             return Ok(());
@@ -118,21 +111,22 @@ impl Inbox {
             None => Some(Vec::new()),
             Some(base) => find_variant(contents, &base).map(Variant::encode),
         };
-        let what = format!("variant {}", part.digest.short());
-        let Some(bytes) = self.unpacked(&what, part.digest, &part.bytes, base.as_deref())? else {
+        let label = format!("variant {}", part.digest.short());
+        let Some(bytes) = self.unpacked(&label, part.digest, &part.bytes, base.as_deref())? else {
             return Ok(());
         };
         let variant = Variant::decode(&bytes).map_err(|error| {
-            format!("{SPOKE_TOO_OLD}: {what} says something that this version does not know: {error}")
+            format!("{SPOKE_TOO_OLD}: {label} has a setting that this version does not support: {error}")
         })?;
         if variant.settings.apply_rules > APPLY_RULES {
             let needed = variant.settings.apply_rules;
             return Err(format!(
-                "{SPOKE_TOO_OLD}: {what} needs rules {needed} of applying, and this one knows {APPLY_RULES}"
+                "{SPOKE_TOO_OLD}: {label} needs apply rules {needed}, but this spoke supports {APPLY_RULES}; \
+                     upgrade the spoke"
             ));
         }
         if variant.objects.len() > limits::VARIANT_OBJECTS_MAX {
-            return Err(format!("{what} lists {} objects", variant.objects.len()));
+            return Err(format!("{label} has too many objects ({})", variant.objects.len()));
         }
         self.missing_variants.remove(&part.digest);
         self.want_bodies(&variant, contents);
@@ -140,10 +134,8 @@ impl Inbox {
         Ok(())
     }
 
-    /// Takes a body. One that nobody asked for is ignored.
-    ///
-    /// # Errors
-    /// Why the change is refused.
+    /// Adds a body. One that the delta does not need is ignored, unless it may belong to a variant that has yet to
+    /// arrive.
     pub fn take_body(&mut self, part: &BodyPart, contents: &Contents) -> Result<(), String> {
         let is_early = !self.missing_variants.is_empty() && !self.bodies.contains_key(&part.digest);
         if !self.missing_bodies.contains(&part.digest) && !is_early {
@@ -153,20 +145,17 @@ impl Inbox {
             None => Some(Arc::from([])),
             Some(base) => self.bodies.get(&base).or_else(|| find_body(contents, &base)).cloned(),
         };
-        let what = format!("object {}", part.digest.short());
-        let Some(bytes) = self.unpacked(&what, part.digest, &part.bytes, base.as_deref())? else {
+        let label = format!("object {}", part.digest.short());
+        let Some(bytes) = self.unpacked(&label, part.digest, &part.bytes, base.as_deref())? else {
             return Ok(());
         };
-        let object = Object::from_body(bytes).map_err(|error| format!("{what} {error}"))?;
+        let object = Object::from_body(bytes).map_err(|error| format!("{label} {error}"))?;
         self.missing_bodies.remove(&part.digest);
         self.bodies.insert(part.digest, object.body);
         Ok(())
     }
 
-    /// What the ledger must become, once all parts are here.
-    ///
-    /// # Errors
-    /// Something is missing, or what came is not what the head promised.
+    /// Builds the ledger change. Fails if a part is missing.
     pub fn close(self, ledger: &Ledger, contents: &Contents) -> Result<Change, String> {
         let mut fresh = BTreeMap::new();
         for (name, entry) in &self.delta.set {
@@ -209,20 +198,20 @@ impl Inbox {
                 && !RULES.knows(&assignment.rules)
             {
                 return Err(format!(
-                    "{SPOKE_TOO_OLD}: bundle {name} was made for rules {:?}, this spoke knows \
-                     {RULES:?}; upgrade the spoke",
+                    "{SPOKE_TOO_OLD}: bundle {name} needs rules {:?}, but this spoke supports {RULES:?}; \
+                         upgrade the spoke",
                     assignment.rules
                 ));
             }
         }
         let after = entries_after(&self.delta, ledger);
         if after.len() > limits::BUNDLES_PER_CLUSTER_MAX {
-            return Err(format!("{} bundles for one cluster", after.len()));
+            return Err(format!("too many bundles for one cluster ({})", after.len()));
         }
         let root = ledger::root(&after);
         if root != self.delta.root {
             return Err(format!(
-                "the change leads to root {}, not to {} as it says",
+                "the delta produces root {}, but its header declares {}",
                 root.short(),
                 self.delta.root.short()
             ));
@@ -231,9 +220,9 @@ impl Inbox {
     }
 
     fn want(&mut self, contents: &Contents) {
-        let wanted: Vec<Digest> = self.delta.set.values().filter_map(ledger::variant).collect();
-        for digest in wanted {
-            // What is held is complete, so its bodies are held too.
+        let needed: Vec<Digest> = self.delta.set.values().filter_map(ledger::variant).collect();
+        for digest in needed {
+            // A stored variant is complete, so its bodies are stored too.
             if find_variant(contents, &digest).is_none() {
                 self.missing_variants.insert(digest);
             }
@@ -248,10 +237,10 @@ impl Inbox {
         }
     }
 
-    /// The verified bytes of a part; `None` where it must be asked for again, without a base.
+    /// Decompresses and verifies a part; `None` if it must be requested again without a base.
     fn unpacked(
         &mut self,
-        what: &str,
+        label: &str,
         digest: Digest,
         bytes: &[u8],
         base: Option<&[u8]>,
@@ -261,19 +250,19 @@ impl Inbox {
             Some(Ok(plain)) if Digest::of(&plain) == digest => {
                 self.bytes += plain.len();
                 if self.bytes > limits::DELTA_BYTES_MAX {
-                    return Err(format!("the change is larger than {} bytes", limits::DELTA_BYTES_MAX));
+                    return Err(format!("the delta is larger than {} bytes", limits::DELTA_BYTES_MAX));
                 }
                 return Ok(Some(plain));
             }
-            Some(Ok(_)) => "is not what its digest says".to_owned(),
+            Some(Ok(_)) => "does not match its digest".to_owned(),
             Some(Err(error)) => error.to_string(),
-            None => "builds on a base that is not held here".to_owned(),
+            None => "is compressed against a base that this spoke does not have".to_owned(),
         };
-        let may_ask_again = base.is_none_or(|base| !base.is_empty());
-        if may_ask_again && self.misfits.insert(digest) {
+        let can_retry = base.is_none_or(|base| !base.is_empty());
+        if can_retry && self.misfits.insert(digest) {
             return Ok(None);
         }
-        Err(format!("{what} {error}"))
+        Err(format!("{label} {error}"))
     }
 }
 

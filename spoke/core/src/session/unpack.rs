@@ -1,26 +1,21 @@
-//! Decompression of what the hub sends, within a limit.
+//! Decompresses variants and bodies from the hub, with a size limit.
 
 use std::io::Read;
 
-// Largest window that is accepted, as a power of two: 16 MiB, the largest that the hub uses. It
-// bounds the memory that a frame can ask for.
+// The largest accepted window, as a power of two: 16 MiB, the largest that the hub uses. This bounds the memory that a
+// frame can demand.
 const WINDOW_LOG_MAX: u32 = 24;
 
-/// Why bytes could not be unpacked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnpackError {
-    /// Not zstd, cut short, or made against another prefix.
-    #[error("does not decompress")]
+    /// Not zstd, truncated, or compressed with a different prefix.
+    #[error("cannot be decompressed")]
     Broken,
-    /// Larger than it may be.
     #[error("is larger than {0} bytes")]
     TooLarge(usize),
 }
 
-/// Decompresses zstd that was compressed with `prefix` as reference; empty for none.
-///
-/// # Errors
-/// The bytes do not decompress, or to more than `bytes_max`.
+/// Decompresses zstd data of at most `bytes_max` bytes. `prefix` is the compression base, or empty if there is none.
 pub fn unpack(bytes: &[u8], prefix: &[u8], bytes_max: usize) -> Result<Vec<u8>, UnpackError> {
     let decoder = zstd::stream::read::Decoder::with_ref_prefix(bytes, prefix).map_err(|_| UnpackError::Broken)?;
     let mut decoder = decoder.single_frame();
@@ -48,7 +43,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_prefix_makes_it_small_and_comes_back() {
+    fn round_trips_with_a_prefix() {
         let old: Vec<u8> = (0..40_000_u32).flat_map(|n| (n * n).to_be_bytes()).collect();
         let mut new = old.clone();
         new.extend_from_slice(b"more");
@@ -59,7 +54,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_bomb_is_stopped_at_the_limit() {
+    fn stops_a_decompression_bomb_at_the_limit() {
         let packed = pack(&vec![0; 1 << 20], b"");
         assert_eq!(unpack(&packed, b"", 1000), Err(UnpackError::TooLarge(1000)));
         assert_eq!(unpack(b"plain text", b"", 1000), Err(UnpackError::Broken));

@@ -1,38 +1,34 @@
-//! What the spoke says in its cluster, beside what it tells the hub: Events.
+//! The Kubernetes Events that the spoke records in its cluster.
 
 use proto_model::Identity;
 
-/// One thing that happened, for people who look at the cluster.
+/// One Kubernetes Event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
-    /// What it is about.
     pub about: About,
-    /// Whether somebody may have to do something.
+    /// Type Warning if true, otherwise Normal.
     pub is_warning: bool,
-    /// In one word, such as `DriftCorrected`.
+    /// The Event's reason, such as `DriftCorrected`.
     pub reason: &'static str,
-    /// In words, at most `limits::NOTE_BYTES_MAX` bytes. Never object content.
+    /// At most `limits::EVENT_BYTES_MAX` bytes. Never includes object content.
     pub message: String,
-    /// How often it happened since `first_unix_millis`.
+    /// Occurrences since `first_unix_millis`.
     pub count: u64,
-    /// When it happened first, in milliseconds since 1970.
     pub first_unix_millis: u64,
-    /// When it happened last, in milliseconds since 1970.
     pub last_unix_millis: u64,
 }
 
-/// What a note is about.
+/// The object that an Event is attached to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum About {
     /// An object of a bundle.
     Object {
-        /// Which object.
         identity: Identity,
         /// API version at which it was applied.
         version: String,
-        /// Its uid.
         uid: String,
     },
-    /// A bundle or the cluster: the spoke's own [`STATUS_NAME`](crate::port::STATUS_NAME).
+    /// The status ConfigMap ([`STATUS_NAME`](crate::port::STATUS_NAME)), for Events about a bundle or the whole
+    /// cluster.
     Status,
 }

@@ -1,257 +1,250 @@
-//! What the spoke tells people who have its cluster and no hub: words between `drover-spoke status`
-//! and the running spoke. One line of JSON each way, versioned; no object content, no secret.
+//! The admin socket protocol, which `drover-spoke status` and related commands use to query the running spoke without a
+//! hub.
+//!
+//! Each request and response is one line of versioned JSON, and never includes object content or secrets. The doc
+//! comments of the `JsonSchema` types are the descriptions in `docs/schemas/cli`.
 
 pub mod text;
 
 pub use proto_model::time;
 use serde::{Deserialize, Serialize};
 
-/// The version of these words; both sides say theirs.
+/// The protocol version, which both sides send.
 pub const VERSION: u32 = 1;
 
-/// What is asked.
+/// A request with the client's protocol version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
-    /// [`VERSION`].
     pub version: u32,
-    /// The question or order.
     pub ask: Ask,
 }
 
-/// A question or an order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ask {
-    /// How the cluster stands.
     Status,
-    /// Object by object: what is, and why it is not as it should be.
+    /// Shows the state of each object, and the reason if it is not applied or not Healthy.
     Explain {
-        /// Of this bundle; without one, only what is not as it should be, of all.
+        /// `None` lists only the objects with problems, across all bundles.
         bundle: Option<String>,
     },
-    /// What each bundle owns.
+    /// Lists the objects that each bundle owns.
     Inventory {
-        /// Of this bundle; without one, of all.
+        /// `None` for all bundles.
         bundle: Option<String>,
     },
-    /// Keep hands off for a while.
+    /// Pauses reconciliation.
     Suspend {
-        /// Of this bundle; without one, of all.
+        /// `None` for the whole cluster.
         bundle: Option<String>,
-        /// For how long, in seconds.
         secs: u64,
-        /// Why.
         reason: String,
     },
-    /// End a suspension.
+    /// Ends a suspension.
     Resume {
-        /// Of this bundle; without one, that of all.
+        /// `None` for the suspension of the whole cluster.
         bundle: Option<String>,
     },
 }
 
-/// What is answered.
+/// A response with the running spoke's protocol version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
-    /// [`VERSION`] of the spoke that runs.
     pub version: u32,
-    /// The answer, or why there is none and what to do.
+    /// The response, or an error message for the user.
     pub told: Result<Told, String>,
 }
 
-/// An answer, by question.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Told {
-    /// To [`Ask::Status`].
     Status(Box<Status>),
-    /// To [`Ask::Explain`].
     Explained(Vec<Explanation>),
-    /// To [`Ask::Inventory`].
     Inventory(Vec<Owned>),
-    /// To [`Ask::Suspend`] and [`Ask::Resume`]: what is suspended now, durably.
+    /// The stored suspensions, after a suspend or resume request.
     Suspended(Vec<Suspended>),
 }
 
-/// How a cluster stands.
+/// The status of a cluster and its bundles.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Status {
     /// Name of the cluster.
     pub cluster: String,
-    /// uid of its namespace `kube-system`; empty before the ledger was read.
+    /// uid of the `kube-system` namespace; empty until the ledger has been read.
     pub cluster_uid: String,
     /// Version of the spoke.
     pub version: String,
-    /// When this was told, in milliseconds since 1970.
+    /// Time of this status, in Unix milliseconds.
     pub now_unix_millis: u64,
-    /// Why nothing is done in this cluster; empty where it is kept.
+    /// The reason that the spoke is not reconciling; empty if it is.
     pub idle_because: String,
-    /// The way to the hub.
+    /// The connection to the hub.
     pub hub: HubLink,
-    /// Epoch, incarnation and generation of what is held.
+    /// Epoch of the stored assignments. It increases when the hub is restored or force-recovered.
     pub epoch: u64,
-    /// See `epoch`.
+    /// Incarnation of the cluster. It increases when the cluster registered under this name is replaced.
     pub incarnation: u64,
-    /// See `epoch`.
+    /// Generation of the stored assignments. It increases with each change.
     pub generation: u64,
-    /// Why the ledger can't be written, and when it is tried again, in seconds.
+    /// The last error writing the ledger, if the write is being retried.
     pub ledger_trouble: Option<Trouble>,
-    /// Which kinds could not be searched for objects that no inventory has; empty where all were.
+    /// Describes the kinds that could not be searched for owned objects missing from the inventories; empty if there
+    /// are none.
     #[serde(default)]
     pub search_trouble: String,
-    /// What is suspended.
+    /// The active suspensions.
     pub suspended: Vec<Suspended>,
     /// Bundles, by name, at most `limits::LOCAL_BUNDLES_MAX`.
     pub bundles: Vec<Bundle>,
-    /// Bundles beyond those.
+    /// Number of further bundles that were omitted.
     pub bundles_more: u64,
 }
 
-/// The way to the hub.
+/// The connection to the hub.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HubLink {
-    /// Its id; empty before it was ever heard.
+    /// The hub's id; empty before the first contact.
     pub id: String,
-    /// Whether a session stands.
+    /// Whether the spoke is connected to the hub.
     pub is_attached: bool,
-    /// Since when that is so, in milliseconds since 1970; `None` before the first session.
+    /// When the connection state last changed, in Unix milliseconds; null before the first session.
     pub since_unix_millis: Option<u64>,
-    /// Why no session stands, as far as is known.
+    /// The reason that the spoke is not connected, if known.
     pub trouble: String,
 }
 
-/// One suspension.
+/// An active suspension.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Suspended {
-    /// The bundle; `None`: the whole cluster.
+    /// The suspended bundle; null for the whole cluster.
     pub bundle: Option<String>,
-    /// Until when, in milliseconds since 1970.
+    /// End time, in Unix milliseconds.
     pub until_unix_millis: u64,
-    /// Why.
+    /// The reason that the user gave.
     pub reason: String,
-    /// Who asked for it.
+    /// The user who requested it.
     pub by: String,
-    /// Whether it was made at the hub: it ends there, or at its time.
+    /// Whether it was created at the hub. If so, only the hub can end it early.
     #[serde(default)]
     pub at_hub: bool,
 }
 
-/// Something that failed.
+/// A failed operation and its retry schedule.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Trouble {
-    /// What is wrong.
+    /// The error message.
     pub message: String,
-    /// Whether trying again alone can't help.
+    /// True if retrying alone will not help.
     pub is_final: bool,
-    /// Tries so far.
+    /// Number of attempts so far.
     pub attempts: u32,
-    /// When it is tried again, in seconds from now.
+    /// Seconds until the next attempt.
     pub retry_secs: u64,
 }
 
-/// How one bundle stands.
+/// The status of one bundle.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Bundle {
-    /// Full name.
+    /// Full name of the bundle.
     pub bundle: String,
-    /// Sync; `Unassigned` where the hub knows nothing of it, `Lost` where its content was lost from the
-    /// ledger and the hub has to send it again.
+    /// Sync status. Also `Unassigned` if the hub has not assigned the bundle, and `Lost` if its manifests are missing
+    /// from the ledger and the hub must send them again.
     pub sync: String,
-    /// Health.
+    /// Health status.
     pub health: String,
-    /// Whether somebody changed or removed an object and it was not put right.
+    /// Whether an object was changed or deleted and has not been corrected.
     pub drifted: bool,
-    /// Whether it is suspended, and until when, in milliseconds since 1970.
+    /// End of its suspension, in Unix milliseconds; null if it is not suspended.
     pub suspended_until_unix_millis: Option<u64>,
-    /// Whether it was Healthy here at least once.
+    /// Whether it has been Healthy in this cluster at least once.
     pub installed: bool,
-    /// Objects that it owns.
+    /// Number of objects that it owns.
     pub objects: u64,
-    /// The variant that it should run, as a short digest; empty while it is removed.
+    /// Short digest of the assigned variant; empty during removal.
     pub variant: String,
-    /// Since when it is so, in milliseconds since 1970.
+    /// When this state began, in Unix milliseconds.
     pub since_unix_millis: u64,
-    /// What is worst; empty where all is well.
+    /// The most severe problem; empty if there is none.
     pub problem: String,
-    /// Problems beyond that.
+    /// Number of further problems.
     pub problems_more: u64,
 }
 
-/// One bundle, object by object.
+/// The status of one bundle and each of its objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Explanation {
-    /// How it stands.
+    /// The bundle's status.
     pub bundle: Bundle,
-    /// What stops it as a whole.
+    /// Problems that block the whole bundle.
     pub stopped_by: Vec<String>,
-    /// Its objects in the order in which they are applied, then those that go; at most
-    /// `limits::LOCAL_OBJECTS_MAX` of all bundles.
+    /// Its objects in apply order, followed by those being deleted. At most `limits::LOCAL_OBJECTS_MAX` across all
+    /// bundles.
     pub objects: Vec<Object>,
-    /// Objects beyond those.
+    /// Number of further objects that were omitted.
     pub objects_more: u64,
 }
 
-/// How one object stands.
+/// The status of one object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Object {
     /// Kind, namespace and name.
     pub object: String,
-    /// Where it is between wish and cluster.
+    /// Its sync state.
     pub state: State,
-    /// Health, whatever was applied.
+    /// Health of the live object, even if the assigned manifest has not been applied yet.
     pub health: String,
-    /// Why it is not Healthy.
+    /// The reason that it is not Healthy.
     pub reason: String,
-    /// The field manager that wrote last, where somebody changed it.
+    /// If it has drifted, the field manager that last wrote to it.
     pub changed_by: Option<String>,
-    /// Who keeps changing it back, where somebody does.
+    /// The field manager that keeps reverting Drover's changes, if any.
     pub contested: Option<String>,
-    /// What failed last.
+    /// The last failure.
     pub trouble: Option<Trouble>,
-    /// What must happen first.
+    /// The prerequisite that it is waiting for.
     pub waits_for: Option<String>,
 }
 
-/// Where an object is between wish and cluster.
+/// The sync state of one object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum State {
-    /// As assigned.
+    /// It matches the assignment.
     Applied,
-    /// A request about it is under way.
+    /// A request for it is in flight.
     Busy,
     /// Not applied yet.
     Pending,
-    /// Somebody changed it.
+    /// Another client changed it.
     Drifted,
-    /// Somebody removed it.
+    /// Another client deleted it.
     Missing,
-    /// It is somebody else's.
+    /// It exists, but this bundle does not own it.
     Foreign,
-    /// It shall go.
+    /// It is being deleted.
     Removing,
 }
 
-/// What one bundle owns.
+/// The inventory of one bundle.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Owned {
-    /// Full name.
+    /// Full name of the bundle.
     pub bundle: String,
-    /// Its inventory, at most `limits::LOCAL_OBJECTS_MAX` lines of all bundles.
+    /// The objects that it owns. At most `limits::LOCAL_OBJECTS_MAX` across all bundles.
     pub objects: Vec<Line>,
-    /// Lines beyond those.
+    /// Number of further objects that were omitted.
     pub objects_more: u64,
 }
 
-/// One line of an inventory.
+/// One inventory entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Line {
@@ -259,15 +252,15 @@ pub struct Line {
     pub object: String,
     /// API version at which it was applied.
     pub version: String,
-    /// Its uid; empty until it was seen.
+    /// Its uid; empty until it has been observed.
     pub uid: String,
-    /// The author's stage.
+    /// The value of its `drover.dev/order` annotation.
     pub order: i32,
-    /// Short digest of what was applied; empty where nothing was, or nobody knows.
+    /// Short digest of the last applied manifest; empty if there is none or it is unknown.
     pub applied: String,
-    /// Health.
+    /// Health status.
     pub health: String,
-    /// Whether the durable inventory has it.
+    /// Whether this entry has been written to the ledger.
     pub is_durable: bool,
 }
 
@@ -288,11 +281,11 @@ mod tests {
             std::fs::write(&path, &found).unwrap();
         }
         let expected = std::fs::read_to_string(&path).unwrap_or_default();
-        assert_eq!(found, expected, "{} differs; UPDATE=1 writes what is found", path.display());
+        assert_eq!(found, expected, "{} differs; run with UPDATE=1 to rewrite it", path.display());
     }
 
     #[test]
-    fn the_schemas_are_those_of_the_documents() {
+    fn documented_schemas_match_the_types() {
         check("status", &schema_for!(Status));
         check("explain", &schema_for!(Vec<Explanation>));
         check("inventory", &schema_for!(Vec<Owned>));
@@ -300,11 +293,11 @@ mod tests {
     }
 
     #[test]
-    fn words_are_one_line() {
-        let ask = Ask::Suspend { bundle: Some("main/web".into()), secs: 60, reason: "a\nb".into() };
-        let line = serde_json::to_string(&Request { version: VERSION, ask: ask.clone() }).unwrap();
+    fn requests_are_one_line_of_json() {
+        let request = Ask::Suspend { bundle: Some("main/web".into()), secs: 60, reason: "a\nb".into() };
+        let line = serde_json::to_string(&Request { version: VERSION, ask: request.clone() }).unwrap();
         assert_eq!(line, r#"{"version":1,"ask":{"suspend":{"bundle":"main/web","secs":60,"reason":"a\nb"}}}"#);
-        assert_eq!(serde_json::from_str::<Request>(&line).unwrap().ask, ask);
+        assert_eq!(serde_json::from_str::<Request>(&line).unwrap().ask, request);
         let status = serde_json::to_string(&Request { version: VERSION, ask: Ask::Status }).unwrap();
         assert_eq!(status, r#"{"version":1,"ask":"status"}"#);
     }

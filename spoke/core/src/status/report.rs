@@ -1,65 +1,60 @@
-//! What a bundle's objects add up to: sync, health, drift and problems.
+//! Aggregates the states of a bundle's objects into its sync status, health, drift flag and problems.
 
 use proto_model::report::cut;
 use proto_model::{Health, Identity, ObjectProblem, Sync, limits};
 
-/// What one wanted object adds.
+/// The state of one desired object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectState<'a> {
-    /// Which object.
     pub identity: &'a Identity,
-    /// Whether what is assigned now was applied to it.
+    /// Whether the current assignment has been applied to it.
     pub is_applied: bool,
-    /// How it is doing; counts only where it is applied.
+    /// Ignored unless `is_applied`.
     pub health: Health,
-    /// Why it is not Healthy; empty where it is.
+    /// The reason that it is not Healthy; empty if it is.
     pub message: &'a str,
-    /// Whether somebody changed or removed it and it was not put right.
+    /// Whether it was changed or deleted and has not been corrected.
     pub is_drifted: bool,
-    /// What failed, and whether for good.
+    /// The last failure's message, and whether it is permanent.
     pub trouble: Option<(&'a str, bool)>,
 }
 
-/// What a bundle adds beside its wanted objects.
+/// Bundle-wide state that does not belong to a desired object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Circumstances {
-    /// What stops it, for good or for now.
+    /// Problems that block the bundle, permanently or temporarily.
     pub problems: Vec<ObjectProblem>,
-    /// Whether its objects are not all known yet.
+    /// Whether some of its objects are not known yet.
     pub is_unplanned: bool,
-    /// Whether objects are still to be removed.
+    /// Whether objects remain to be pruned.
     pub is_pruning: bool,
 }
 
-/// The sum.
+/// A bundle's aggregated status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// Sync.
     pub sync: Sync,
-    /// Health.
     pub health: Health,
-    /// Whether an object drifted.
     pub drifted: bool,
-    /// The worst problems.
+    /// The most severe problems.
     pub problems: Vec<ObjectProblem>,
-    /// Problems beyond those.
+    /// Number of further problems that were omitted.
     pub problems_more: u64,
 }
 
-/// Adds up a bundle that runs.
+/// Summarizes a bundle that is not being removed.
 #[must_use]
-pub fn summarize(objects: &[ObjectState<'_>], circumstances: Circumstances) -> Summary {
-    let mut failed = circumstances.problems;
-    let mut ailing = Vec::new();
+pub fn summarize(objects: &[ObjectState<'_>], bundle: Circumstances) -> Summary {
+    let mut failed = bundle.problems;
+    let mut unhealthy = Vec::new();
     for object in objects {
         if let Some((message, is_final)) = object.trouble {
             failed.push(problem(object.identity, is_final, message));
         } else if object.is_applied && !object.message.is_empty() {
-            ailing.push((object.health, problem(object.identity, false, object.message)));
+            unhealthy.push((object.health, problem(object.identity, false, object.message)));
         }
     }
-    let is_incomplete =
-        circumstances.is_unplanned || circumstances.is_pruning || objects.iter().any(|object| !object.is_applied);
+    let is_incomplete = bundle.is_unplanned || bundle.is_pruning || objects.iter().any(|object| !object.is_applied);
     let sync = if failed.iter().any(|problem| problem.is_final) {
         Sync::Failed
     } else if !failed.is_empty() {
@@ -69,21 +64,21 @@ pub fn summarize(objects: &[ObjectState<'_>], circumstances: Circumstances) -> S
     } else {
         Sync::Applied
     };
-    // What cannot be mended comes first, then what is in trouble, then what is on its way.
+    // Order: permanent failures, transient failures, Degraded objects, then the other unhealthy ones.
     failed.sort_by_key(|problem| !problem.is_final);
-    ailing.sort_by_key(|(health, _)| *health != Health::Degraded);
-    failed.extend(ailing.into_iter().map(|(_, problem)| problem));
+    unhealthy.sort_by_key(|(health, _)| *health != Health::Degraded);
+    failed.extend(unhealthy.into_iter().map(|(_, problem)| problem));
     let (problems, problems_more) = cap(failed);
     Summary {
         sync,
-        health: health(objects, circumstances.is_unplanned),
+        health: health(objects, bundle.is_unplanned),
         drifted: objects.iter().any(|object| object.is_drifted),
         problems,
         problems_more,
     }
 }
 
-/// The worst problems and the number of the rest; the problems come worst first.
+/// Truncates a list sorted by severity, and returns the number of omitted problems.
 #[must_use]
 pub fn cap(mut problems: Vec<ObjectProblem>) -> (Vec<ObjectProblem>, u64) {
     let more = problems.len().saturating_sub(limits::PROBLEMS_PER_REPORT_MAX);
@@ -91,7 +86,7 @@ pub fn cap(mut problems: Vec<ObjectProblem>) -> (Vec<ObjectProblem>, u64) {
     (problems, more as u64)
 }
 
-/// A problem of one object, its message cut to the limit.
+/// Builds a problem for one object, truncating its message.
 #[must_use]
 pub fn problem(identity: &Identity, is_final: bool, message: &str) -> ObjectProblem {
     ObjectProblem { object: Some(identity.clone()), is_final, message: cut(message) }
@@ -138,27 +133,27 @@ mod tests {
     }
 
     #[test]
-    fn all_good_or_nothing_at_all_is_applied_and_healthy() {
+    fn healthy_or_empty_bundle_is_applied_and_healthy() {
         let one = identity("a");
         assert_eq!(words(&[good(&one)]), (Sync::Applied, Health::Healthy));
         assert_eq!(words(&[]), (Sync::Applied, Health::Healthy));
     }
 
     #[test]
-    fn health_of_what_is_not_applied_does_not_count() {
+    fn ignores_health_of_unapplied_objects() {
         let one = identity("a");
         let stale = ObjectState { is_applied: false, health: Health::Degraded, ..good(&one) };
         assert_eq!(words(&[stale]), (Sync::Applying, Health::Progressing));
     }
 
     #[test]
-    fn trouble_is_waiting_or_failed_and_sorted() {
+    fn failures_set_sync_status_and_sort_first() {
         let (a, b, c) = (identity("a"), identity("b"), identity("c"));
-        let ailing = ObjectState { health: Health::Degraded, message: "crashes", ..good(&a) };
+        let unhealthy = ObjectState { health: Health::Degraded, message: "crashes", ..good(&a) };
         let waiting = ObjectState { trouble: Some(("later", false)), ..good(&b) };
-        assert_eq!(words(&[ailing.clone(), waiting.clone()]), (Sync::Waiting, Health::Degraded));
+        assert_eq!(words(&[unhealthy.clone(), waiting.clone()]), (Sync::Waiting, Health::Degraded));
         let failed = ObjectState { trouble: Some(("never", true)), ..good(&c) };
-        let summary = summarize(&[ailing, waiting, failed], Circumstances::default());
+        let summary = summarize(&[unhealthy, waiting, failed], Circumstances::default());
         assert_eq!(summary.sync, Sync::Failed);
         let messages: Vec<&str> = summary.problems.iter().map(|p| &*p.message).collect();
         assert_eq!(messages, ["never", "later", "crashes"]);

@@ -1,4 +1,4 @@
-# Healthy: a certificate that was issued
+# Healthy: issued certificate
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata: {name: shop-tls, namespace: shop, generation: 2}
@@ -9,7 +9,7 @@ status:
   notAfter: "2025-05-30T09:00:00Z"
   renewalTime: "2025-04-30T09:00:00Z"
 ---
-# Progressing: a certificate that is being issued
+# Progressing: certificate being issued
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata: {name: shop-tls, namespace: shop, generation: 1}
@@ -19,7 +19,7 @@ status:
   - {type: Ready, status: "False", reason: DoesNotExist, message: Issuing certificate as Secret does not exist, observedGeneration: 1}
   nextPrivateKeySecretName: shop-tls-x7k2p
 ---
-# Degraded: a certificate whose order was refused
+# Degraded: certificate with a failed order
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata: {name: shop-tls, namespace: shop, generation: 1}
@@ -29,7 +29,7 @@ status:
   - {type: Issuing, status: "False", reason: Failed, message: 'The certificate request has failed to complete and will be retried: 429 rateLimited', observedGeneration: 1}
   failedIssuanceAttempts: 1
 ---
-# Progressing: a certificate whose spec was changed just now
+# Progressing: certificate with a changed spec
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata: {name: shop-tls, namespace: shop, generation: 3}
@@ -37,14 +37,14 @@ status:
   conditions:
   - {type: Ready, status: "True", reason: Ready, message: Certificate is up to date and has not expired, observedGeneration: 2}
 ---
-# Progressing: a certificate that is being deleted
+# Progressing: certificate being deleted
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata: {name: shop-tls, namespace: shop, generation: 3, deletionTimestamp: "2025-03-01T10:00:00Z", finalizers: [example.com/hold]}
 status:
   conditions: [{type: Ready, status: "True", reason: Ready, observedGeneration: 3}]
 ---
-# Healthy: a request that was signed
+# Healthy: signed request
 apiVersion: cert-manager.io/v1
 kind: CertificateRequest
 metadata: {name: shop-tls-1, namespace: shop, generation: 1}
@@ -53,7 +53,7 @@ status:
   - {type: Approved, status: "True", reason: cert-manager.io, message: Certificate request has been approved by cert-manager.io}
   - {type: Ready, status: "True", reason: Issued, message: Certificate fetched from issuer successfully}
 ---
-# Progressing: a request that waits for its order
+# Progressing: request waiting for its order
 apiVersion: cert-manager.io/v1
 kind: CertificateRequest
 metadata: {name: shop-tls-1, namespace: shop, generation: 1}
@@ -62,7 +62,7 @@ status:
   - {type: Approved, status: "True", reason: cert-manager.io}
   - {type: Ready, status: "False", reason: Pending, message: 'Waiting on certificate issuance from order shop/shop-tls-1-3920: "pending"'}
 ---
-# Degraded: a request that was denied
+# Degraded: denied request
 apiVersion: cert-manager.io/v1
 kind: CertificateRequest
 metadata: {name: shop-tls-1, namespace: shop, generation: 1}
@@ -71,7 +71,7 @@ status:
   - {type: Denied, status: "True", reason: policy.cert-manager.io, message: 'No policy approved this request: [wildcard dnsNames]'}
   - {type: Ready, status: "False", reason: Denied, message: The CertificateRequest was denied by an approval controller}
 ---
-# Degraded: a request that failed
+# Degraded: failed request
 apiVersion: cert-manager.io/v1
 kind: CertificateRequest
 metadata: {name: shop-tls-1, namespace: shop, generation: 1}
@@ -80,7 +80,7 @@ status:
   - {type: Approved, status: "True", reason: cert-manager.io}
   - {type: Ready, status: "False", reason: Failed, message: 'Failed to wait for order resource "shop-tls-1-3920" to become ready'}
 ---
-# Healthy: an issuer with an account
+# Healthy: issuer with a registered account
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata: {name: letsencrypt, namespace: shop, generation: 1}
@@ -89,7 +89,7 @@ status:
   conditions:
   - {type: Ready, status: "True", reason: ACMEAccountRegistered, message: The ACME account was registered with the ACME server, observedGeneration: 1}
 ---
-# Degraded: an issuer without a server
+# Degraded: issuer with an unreachable server
 apiVersion: cert-manager.io/v1
 kind: ClusterIssuer
 metadata: {name: letsencrypt, generation: 1}
@@ -102,38 +102,38 @@ status:
     message: |
       Failed to verify ACME account: 404 page not found
 ---
-# Healthy: an order that is valid
+# Healthy: valid order
 apiVersion: acme.cert-manager.io/v1
 kind: Order
 metadata: {name: shop-tls-1-3920, namespace: shop, generation: 1}
 status: {state: valid, url: https://acme.example.com/order/1}
 ---
-# Degraded: an order that is invalid
+# Degraded: invalid order
 apiVersion: acme.cert-manager.io/v1
 kind: Order
 metadata: {name: shop-tls-1-3920, namespace: shop, generation: 1}
 status: {state: invalid, reason: 'Failed to finalize Order: 403 unauthorized'}
 ---
-# Progressing: a challenge that waits for its record
+# Progressing: challenge waiting for its DNS record
 apiVersion: acme.cert-manager.io/v1
 kind: Challenge
 metadata: {name: shop-tls-1-3920-1, namespace: shop, generation: 1}
 status: {state: pending, presented: true, processing: true, reason: 'Waiting for DNS-01 challenge propagation: DNS record for "shop.example.com" not yet propagated'}
 ---
-# Degraded: a challenge that failed
+# Degraded: failed challenge
 apiVersion: acme.cert-manager.io/v1
 kind: Challenge
 metadata: {name: shop-tls-1-3920-1, namespace: shop, generation: 1}
 status: {state: errored, presented: false, processing: false, reason: 'Error accepting challenge: 400 malformed'}
 ---
-# Healthy: a bundle of roots that is everywhere
+# Healthy: synced trust bundle
 apiVersion: trust.cert-manager.io/v1alpha1
 kind: Bundle
 metadata: {name: roots, generation: 1}
 status:
   conditions: [{type: Synced, status: "True", reason: Synced, message: Successfully synced Bundle to all namespaces, observedGeneration: 1}]
 ---
-# Degraded: a bundle of roots without its source
+# Degraded: trust bundle with a missing source
 apiVersion: trust.cert-manager.io/v1alpha1
 kind: Bundle
 metadata: {name: roots, generation: 1}

@@ -1,4 +1,4 @@
-# Healthy: a cluster of v1beta1
+# Healthy: v1beta1 cluster
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: Cluster
 metadata: {name: edge-1, namespace: fleet, generation: 4}
@@ -10,7 +10,7 @@ status:
   - {type: ControlPlaneReady, status: "True"}
   - {type: InfrastructureReady, status: "True"}
 ---
-# Healthy: a cluster of v1beta2
+# Healthy: v1beta2 cluster
 apiVersion: cluster.x-k8s.io/v1beta2
 kind: Cluster
 metadata: {name: edge-1, namespace: fleet, generation: 43}
@@ -23,7 +23,7 @@ status:
   - {type: RollingOut, status: "False", reason: NotRollingOut, observedGeneration: 43}
   - {type: Paused, status: "False", reason: NotPaused, observedGeneration: 43}
 ---
-# Progressing: a cluster that waits for its infrastructure
+# Progressing: cluster waiting for infrastructure
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: Cluster
 metadata: {name: edge-1, namespace: fleet, generation: 4}
@@ -34,7 +34,7 @@ status:
   - {type: Ready, status: "False", reason: WaitingForInfrastructure, severity: Info}
   - {type: InfrastructureReady, status: "False", reason: WaitingForInfrastructure, severity: Info}
 ---
-# Degraded: a cluster that gets no infrastructure
+# Degraded: infrastructure provisioning failed
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: Cluster
 metadata: {name: edge-1, namespace: fleet, generation: 4}
@@ -44,13 +44,13 @@ status:
   conditions:
   - {type: Ready, status: "False", reason: InfrastructureProvisioningFailed, severity: Error, message: 'failed to reconcile infrastructure: quota exceeded'}
 ---
-# Degraded: a cluster that failed
+# Degraded: failed cluster
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: Cluster
 metadata: {name: edge-1, namespace: fleet, generation: 4}
 status: {observedGeneration: 4, phase: Failed, failureReason: CreateError, failureMessage: image not found}
 ---
-# Progressing: a cluster whose machines are replaced
+# Progressing: cluster rolling out machines
 apiVersion: cluster.x-k8s.io/v1beta2
 kind: Cluster
 metadata: {name: edge-1, namespace: fleet, generation: 43}
@@ -61,14 +61,14 @@ status:
   - {type: Available, status: "True", reason: Available, observedGeneration: 43}
   - {type: RollingOut, status: "True", reason: RollingOut, message: '* MachineDeployment edge-1-md-0: Rolling out 2 not up-to-date replicas', observedGeneration: 43}
 ---
-# Healthy: a cluster that is paused
+# Healthy: paused cluster
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: Cluster
 metadata: {name: edge-1, namespace: fleet, generation: 5}
 spec: {paused: true}
 status: {observedGeneration: 4, phase: Provisioning}
 ---
-# Healthy: a machine that runs
+# Healthy: running machine
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: Machine
 metadata: {name: edge-1-md-0-x, namespace: fleet, generation: 2}
@@ -77,7 +77,7 @@ status:
   phase: Running
   conditions: [{type: Ready, status: "True"}, {type: NodeHealthy, status: "True"}]
 ---
-# Progressing: a machine that starts
+# Progressing: starting machine
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: Machine
 metadata: {name: edge-1-md-0-x, namespace: fleet, generation: 2}
@@ -86,118 +86,118 @@ status:
   phase: Provisioning
   conditions: [{type: Ready, status: "False", reason: WaitingForInfrastructure, severity: Info, message: 1 of 2 completed}]
 ---
-# Degraded: a machine that failed
+# Degraded: failed machine
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: Machine
 metadata: {name: edge-1-md-0-x, namespace: fleet, generation: 2}
 status: {observedGeneration: 2, phase: Failed, failureMessage: 'instance was terminated'}
 ---
-# Healthy: machines of v1beta1
+# Healthy: v1beta1 machine deployment
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: MachineDeployment
 metadata: {name: edge-1-md-0, namespace: fleet, generation: 3}
 spec: {replicas: 5}
 status: {observedGeneration: 3, phase: Running, replicas: 5, readyReplicas: 5, updatedReplicas: 5, availableReplicas: 5}
 ---
-# Healthy: machines of v1beta2
+# Healthy: v1beta2 machine deployment
 apiVersion: cluster.x-k8s.io/v1beta2
 kind: MachineDeployment
 metadata: {name: edge-1-md-0, namespace: fleet, generation: 3}
 spec: {replicas: 5}
 status: {observedGeneration: 3, phase: Running, replicas: 5, readyReplicas: 5, upToDateReplicas: 5, availableReplicas: 5}
 ---
-# Progressing: machines that are replaced
+# Progressing: machine deployment rolling out
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: MachineDeployment
 metadata: {name: edge-1-md-0, namespace: fleet, generation: 3}
 spec: {replicas: 5}
 status: {observedGeneration: 3, phase: Running, replicas: 5, readyReplicas: 5, updatedReplicas: 3, availableReplicas: 5}
 ---
-# Progressing: machines that become more
+# Progressing: machine deployment scaling up
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: MachineDeployment
 metadata: {name: edge-1-md-0, namespace: fleet, generation: 3}
 spec: {replicas: 5}
 status: {observedGeneration: 3, phase: ScalingUp, replicas: 4, readyReplicas: 4, updatedReplicas: 4}
 ---
-# Degraded: machines that failed
+# Degraded: failed machine deployment
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: MachineDeployment
 metadata: {name: edge-1-md-0, namespace: fleet, generation: 3}
 spec: {replicas: 5}
 status: {observedGeneration: 3, phase: Failed, replicas: 5, readyReplicas: 4, updatedReplicas: 5}
 ---
-# Healthy: machines that are paused
+# Healthy: paused machine deployment
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: MachineDeployment
 metadata: {name: edge-1-md-0, namespace: fleet, generation: 3, annotations: {cluster.x-k8s.io/paused: ""}}
 spec: {replicas: 5}
 status: {observedGeneration: 3, phase: ScalingUp, replicas: 4}
 ---
-# Healthy: a set of machines
+# Healthy: ready machine set
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: MachineSet
 metadata: {name: edge-1-md-0-x, namespace: fleet, generation: 1}
 spec: {replicas: 2}
 status: {observedGeneration: 1, replicas: 2, readyReplicas: 2, availableReplicas: 2, fullyLabeledReplicas: 2}
 ---
-# Progressing: a set of machines that is not ready
+# Progressing: machine set not ready
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: MachineSet
 metadata: {name: edge-1-md-0-x, namespace: fleet, generation: 1}
 spec: {replicas: 2}
 status: {observedGeneration: 1, replicas: 2, readyReplicas: 1}
 ---
-# Healthy: a pool of machines
+# Healthy: running machine pool
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: MachinePool
 metadata: {name: edge-1-mp-0, namespace: fleet, generation: 1}
 status: {observedGeneration: 1, phase: Running, replicas: 3, readyReplicas: 3}
 ---
-# Progressing: a pool of machines that is made
+# Progressing: machine pool being provisioned
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: MachinePool
 metadata: {name: edge-1-mp-0, namespace: fleet, generation: 1}
 status: {observedGeneration: 1, phase: Provisioning}
 ---
-# Degraded: a pool of machines that failed
+# Degraded: failed machine pool
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: MachinePool
 metadata: {name: edge-1-mp-0, namespace: fleet, generation: 1}
 status: {observedGeneration: 1, phase: Failed, failureMessage: scale set not found}
 ---
-# Healthy: a check of machines
+# Healthy: all machines healthy
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: MachineHealthCheck
 metadata: {name: edge-1, namespace: fleet, generation: 1}
 status: {currentHealthy: 3, expectedMachines: 3, observedGeneration: 1}
 ---
-# Degraded: a check of machines that are ill
+# Degraded: unhealthy machines
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: MachineHealthCheck
 metadata: {name: edge-1, namespace: fleet, generation: 1}
 status: {expectedMachines: 3, currentHealthy: 1, observedGeneration: 1}
 ---
-# Healthy: a class of clusters
+# Healthy: cluster class
 apiVersion: cluster.x-k8s.io/v1beta2
 kind: ClusterClass
 metadata: {name: edge, namespace: fleet, generation: 1}
 status: {observedGeneration: 1, conditions: [{type: VariablesReady, status: "True", reason: VariablesReady, observedGeneration: 1}]}
 ---
-# Degraded: a class of clusters with wrong variables
+# Degraded: cluster class with invalid variables
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: ClusterClass
 metadata: {name: edge, namespace: fleet, generation: 1}
 status: {observedGeneration: 1, conditions: [{type: VariablesReconciled, status: "False", severity: Error, reason: VariableDiscoveryFailed, message: VariableDiscovery failed}]}
 ---
-# Healthy: a control plane
+# Healthy: ready control plane
 apiVersion: controlplane.cluster.x-k8s.io/v1beta1
 kind: KubeadmControlPlane
 metadata: {name: edge-1, namespace: fleet, generation: 2}
 spec: {replicas: 3}
 status: {observedGeneration: 2, replicas: 3, readyReplicas: 3, updatedReplicas: 3, ready: true, initialized: true, conditions: [{type: Ready, status: "True"}, {type: Available, status: "True"}]}
 ---
-# Progressing: a control plane that rolls
+# Progressing: control plane rolling out
 apiVersion: controlplane.cluster.x-k8s.io/v1beta1
 kind: KubeadmControlPlane
 metadata: {name: edge-1, namespace: fleet, generation: 2}
@@ -211,48 +211,48 @@ status:
   - {type: Ready, status: "False", severity: Warning, reason: RollingUpdateInProgress, message: Rolling 2 replicas with outdated spec (1 replicas up to date)}
   - {type: Available, status: "True"}
 ---
-# Degraded: a control plane that gave up
+# Degraded: failed control plane
 apiVersion: controlplane.cluster.x-k8s.io/v1beta1
 kind: KubeadmControlPlane
 metadata: {name: edge-1, namespace: fleet, generation: 2}
 spec: {replicas: 3}
 status: {observedGeneration: 2, replicas: 1, failureMessage: unsupported version}
 ---
-# Healthy: how a machine starts
+# Healthy: ready bootstrap config
 apiVersion: bootstrap.cluster.x-k8s.io/v1beta1
 kind: KubeadmConfig
 metadata: {name: edge-1-x, namespace: fleet, generation: 1}
 status: {observedGeneration: 1, ready: true, conditions: [{type: Ready, status: "True"}]}
 ---
-# Progressing: how a machine starts, while it waits
+# Progressing: waiting bootstrap config
 apiVersion: bootstrap.cluster.x-k8s.io/v1beta1
 kind: KubeadmConfig
 metadata: {name: edge-1-x, namespace: fleet, generation: 1}
 status: {observedGeneration: 1, conditions: [{type: Ready, status: "False", severity: Info, reason: WaitingForClusterInfrastructure}]}
 ---
-# Healthy: things for clusters
+# Healthy: applied resource set
 apiVersion: addons.cluster.x-k8s.io/v1beta1
 kind: ClusterResourceSet
 metadata: {name: cni, namespace: fleet, generation: 1}
 status: {observedGeneration: 1, conditions: [{type: ResourcesApplied, status: "True"}]}
 ---
-# Degraded: things for clusters that are missing
+# Degraded: resource set with missing resources
 apiVersion: addons.cluster.x-k8s.io/v1beta1
 kind: ClusterResourceSet
 metadata: {name: cni, namespace: fleet, generation: 1}
 status: {observedGeneration: 1, conditions: [{type: ResourcesApplied, status: "False", severity: Warning, reason: RetrievingResourceFailed, message: 'configmaps "cni" not found'}]}
 ---
-# Healthy: a template of control planes
+# Healthy: control plane template
 apiVersion: controlplane.cluster.x-k8s.io/v1beta1
 kind: KubeadmControlPlaneTemplate
 metadata: {name: edge, namespace: fleet, generation: 1}
 ---
-# Healthy: a template of machines' starts
+# Healthy: bootstrap config template
 apiVersion: bootstrap.cluster.x-k8s.io/v1beta1
 kind: KubeadmConfigTemplate
 metadata: {name: edge, namespace: fleet, generation: 1}
 ---
-# Progressing: a cluster whose upgrade waits for the control plane
+# Progressing: cluster upgrade waiting for the control plane
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: Cluster
 metadata: {name: edge-1, namespace: fleet, generation: 19}

@@ -1,25 +1,25 @@
-# Healthy: a class with a controller
+# Healthy: accepted class
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
 metadata: {name: eg, generation: 1}
 status:
   conditions: [{type: Accepted, status: "True", reason: Accepted, message: Valid GatewayClass, observedGeneration: 1}]
 ---
-# Progressing: a class without a controller
+# Progressing: class without a controller
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
 metadata: {name: eg, generation: 1}
 status:
   conditions: [{type: Accepted, status: Unknown, reason: Pending, message: Waiting for controller, lastTransitionTime: "1970-01-01T00:00:00Z"}]
 ---
-# Degraded: a class with wrong parameters
+# Degraded: class with invalid parameters
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
 metadata: {name: eg, generation: 1}
 status:
   conditions: [{type: Accepted, status: "False", reason: InvalidParameters, message: 'envoyproxies "x" not found', observedGeneration: 1}]
 ---
-# Healthy: a gateway in service
+# Healthy: programmed gateway
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
 metadata: {name: eg, namespace: infra, generation: 3}
@@ -37,7 +37,7 @@ status:
     - {type: ResolvedRefs, status: "True", reason: ResolvedRefs, observedGeneration: 3}
     - {type: Conflicted, status: "False", reason: NoConflicts, observedGeneration: 3}
 ---
-# Progressing: a gateway without an address
+# Progressing: gateway without an address
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
 metadata: {name: eg, namespace: infra, generation: 1}
@@ -46,7 +46,7 @@ status:
   - {type: Accepted, status: "True", reason: Accepted, observedGeneration: 1}
   - {type: Programmed, status: "False", reason: AddressNotAssigned, message: No addresses have been assigned to the Gateway, observedGeneration: 1}
 ---
-# Degraded: a gateway whose listener has no certificate
+# Degraded: listener without a certificate
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
 metadata: {name: eg, namespace: infra, generation: 3}
@@ -65,7 +65,7 @@ status:
     - {type: Programmed, status: "False", reason: Invalid, message: Listener is invalid, observedGeneration: 3}
     - {type: ResolvedRefs, status: "False", reason: InvalidCertificateRef, message: Secret infra/shop-tls does not exist, observedGeneration: 3}
 ---
-# Degraded: a gateway with two listeners in one place
+# Degraded: conflicting listeners
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
 metadata: {name: eg, namespace: infra, generation: 3}
@@ -75,7 +75,7 @@ status:
   - name: https
     conditions: [{type: Conflicted, status: "True", reason: HostnameConflict, message: Two listeners with hostname shop.example.com, observedGeneration: 3}]
 ---
-# Healthy: a set of listeners
+# Healthy: accepted listener set
 apiVersion: gateway.networking.x-k8s.io/v1alpha1
 kind: XListenerSet
 metadata: {name: shop, namespace: shop, generation: 1}
@@ -84,14 +84,14 @@ status:
   - {type: Accepted, status: "True", reason: Accepted, observedGeneration: 1}
   - {type: Programmed, status: "True", reason: Programmed, observedGeneration: 1}
 ---
-# Degraded: a set of listeners that its gateway refuses
+# Degraded: rejected listener set
 apiVersion: gateway.networking.x-k8s.io/v1alpha1
 kind: XListenerSet
 metadata: {name: shop, namespace: shop, generation: 1}
 status:
   conditions: [{type: Accepted, status: "False", reason: NotAllowed, message: ListenerSet is not allowed by the parent Gateway, observedGeneration: 1}]
 ---
-# Healthy: a route with a trace of a parent that it left
+# Healthy: route with a stale status from a removed parent
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata: {name: shop, namespace: shop, generation: 2}
@@ -109,13 +109,13 @@ status:
     controllerName: gateway.envoyproxy.io/gatewayclass-controller
     parentRef: {name: eg, namespace: infra, sectionName: https}
 ---
-# Progressing: a route that no gateway has taken
+# Progressing: route without a parent status
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata: {name: shop, namespace: shop, generation: 1}
 status: {parents: []}
 ---
-# Degraded: a route to a service that is not there
+# Degraded: route to a missing service
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata: {name: shop, namespace: shop, generation: 1}
@@ -127,7 +127,7 @@ status:
     controllerName: gateway.envoyproxy.io/gatewayclass-controller
     parentRef: {name: eg, namespace: infra}
 ---
-# Degraded: a route that its gateway refuses
+# Degraded: rejected route
 apiVersion: gateway.networking.k8s.io/v1
 kind: GRPCRoute
 metadata: {name: api, namespace: shop, generation: 1}
@@ -137,7 +137,7 @@ status:
     - {type: Accepted, status: "False", reason: NotAllowedByListeners, message: No listeners included by this parent ref allowed this attachment., observedGeneration: 1}
     parentRef: {name: eg, namespace: infra}
 ---
-# Healthy: a policy for a service
+# Healthy: accepted policy
 apiVersion: gateway.networking.k8s.io/v1
 kind: BackendTLSPolicy
 metadata: {name: web, namespace: shop, generation: 1}
@@ -146,7 +146,7 @@ status:
   - ancestorRef: {kind: Gateway, name: eg, namespace: infra}
     conditions: [{type: Accepted, status: "True", reason: Accepted, observedGeneration: 1}, {type: ResolvedRefs, status: "True", reason: ResolvedRefs, observedGeneration: 1}]
 ---
-# Degraded: a policy for nothing
+# Degraded: policy with a missing target
 apiVersion: gateway.networking.k8s.io/v1
 kind: BackendTLSPolicy
 metadata: {name: web, namespace: shop, generation: 1}
@@ -155,7 +155,7 @@ status:
   - ancestorRef: {kind: Gateway, name: eg, namespace: infra}
     conditions: [{type: Accepted, status: "False", reason: TargetNotFound, message: Service shop/web not found, observedGeneration: 1}]
 ---
-# Healthy: a grant
+# Healthy: reference grant
 apiVersion: gateway.networking.k8s.io/v1beta1
 kind: ReferenceGrant
 metadata: {name: certificates, namespace: shop, generation: 1}

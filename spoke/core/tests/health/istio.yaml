@@ -1,10 +1,10 @@
-# Healthy: a virtual service without a status
+# Healthy: virtual service without a status
 apiVersion: networking.istio.io/v1
 kind: VirtualService
 metadata: {name: reviews, namespace: shop, generation: 1}
 spec: {hosts: [reviews]}
 ---
-# Healthy: a virtual service with a warning
+# Healthy: virtual service with a warning
 apiVersion: networking.istio.io/v1
 kind: VirtualService
 metadata: {name: reviews, namespace: shop, generation: 1}
@@ -14,14 +14,14 @@ status:
   - {type: PassedAnalysis, status: "False", reason: errorsFound, message: 1 Warning found. See validationMessages field for details}
   validationMessages: [{code: IST0102, level: Warn, message: mTLS not enabled for virtual service}]
 ---
-# Progressing: a virtual service that is spread
+# Progressing: virtual service being distributed
 apiVersion: networking.istio.io/v1
 kind: VirtualService
 metadata: {name: reviews, namespace: shop, generation: 1}
 status:
   conditions: [{type: Reconciled, status: "False", reason: stillPropagating, message: 61/122 complete}]
 ---
-# Degraded: a virtual service with an error
+# Degraded: virtual service with an error
 apiVersion: networking.istio.io/v1
 kind: VirtualService
 metadata: {name: reviews, namespace: shop, generation: 1}
@@ -33,13 +33,13 @@ status:
   - {code: IST0102, level: Warn, message: mTLS not enabled for virtual service}
   - {code: IST0101, level: Error, message: 'Referenced gateway not found: "bogus-gateway"'}
 ---
-# Healthy: a policy of access
+# Healthy: authorization policy
 apiVersion: security.istio.io/v1
 kind: AuthorizationPolicy
 metadata: {name: deny, namespace: shop, generation: 1}
 status: {observedGeneration: "1", conditions: [{type: ZtunnelAccepted, status: "True", reason: Accepted}]}
 ---
-# Degraded: a policy of access with an error
+# Degraded: authorization policy with an error
 apiVersion: security.istio.io/v1
 kind: AuthorizationPolicy
 metadata: {name: deny, namespace: shop, generation: 1}
@@ -51,7 +51,7 @@ apiVersion: telemetry.istio.io/v1
 kind: Telemetry
 metadata: {name: mesh, namespace: istio-system, generation: 1}
 ---
-# Degraded: telemetry that is not accepted
+# Degraded: telemetry not accepted
 apiVersion: telemetry.istio.io/v1
 kind: Telemetry
 metadata: {name: mesh, namespace: istio-system, generation: 1}
@@ -68,13 +68,13 @@ kind: WasmPlugin
 metadata: {name: auth, namespace: shop, generation: 1}
 status: {validationMessages: [{code: IST0106, level: Error, message: Schema validation error}]}
 ---
-# Healthy: a mesh
+# Healthy: ready mesh
 apiVersion: sailoperator.io/v1
 kind: Istio
 metadata: {name: default, generation: 1}
 status: {observedGeneration: 1, state: Healthy, conditions: [{type: Reconciled, status: "True"}, {type: Ready, status: "True"}]}
 ---
-# Degraded: a mesh that is not ready
+# Degraded: mesh not ready
 apiVersion: sailoperator.io/v1
 kind: Istio
 metadata: {name: default, generation: 1}

@@ -1,4 +1,4 @@
-//! Health checks of one bundle, compiled.
+//! Compiles and evaluates a bundle's custom health checks.
 
 use proto_model::health_check::{BadExpression, Expression};
 use proto_model::report::cut;
@@ -8,14 +8,13 @@ use serde_json::Value as Json;
 use super::Assessment;
 use crate::port::Depth;
 
-/// The checks of one bundle: of those that select an object the first counts.
+/// A bundle's compiled checks. The first that selects an object applies.
 #[derive(Debug, Default)]
 pub struct Checks {
     written: Vec<HealthCheck>,
     all: Vec<Check>,
 }
 
-/// One check, compiled.
 #[derive(Debug)]
 pub(super) struct Check {
     written: HealthCheck,
@@ -24,56 +23,55 @@ pub(super) struct Check {
 }
 
 impl Checks {
-    /// Compiles checks. One that does not compile keeps what it selects Progressing, and says why: the hub compiles
-    /// them before it sends them, so that only a hub of another version can cause it.
+    /// Compiles the checks. A check that fails to compile keeps its objects Progressing and reports the error. The hub
+    /// compiles checks before sending them, so this happens only with a hub of a different version.
     #[must_use]
-    pub fn of(written: &[HealthCheck]) -> Self {
+    pub fn of(definitions: &[HealthCheck]) -> Self {
         let compile = |check: &HealthCheck| Check {
             written: check.clone(),
             healthy: Expression::compile(&check.healthy),
             degraded: check.degraded.as_deref().map(Expression::compile),
         };
-        Self { written: written.to_vec(), all: written.iter().map(compile).collect() }
+        Self { written: definitions.to_vec(), all: definitions.iter().map(compile).collect() }
     }
 
-    /// What they were compiled from.
     #[must_use]
     pub fn written(&self) -> &[HealthCheck] {
         &self.written
     }
 
-    /// How much of a kind must be watched: whole objects where a check may be about them, too.
+    /// How much of each object to watch. Custom checks need whole objects.
     #[must_use]
     pub fn depth(&self, kind: &GroupKind) -> Depth {
         if self.concern(kind) { Depth::Whole } else { super::depth(kind) }
     }
 
-    /// Whether some check may be about objects of a kind.
+    /// Whether any check applies to this kind.
     #[must_use]
     pub fn concern(&self, kind: &GroupKind) -> bool {
         self.written.iter().any(|check| check.concerns(kind))
     }
 
-    /// The check that tells the health of an object.
+    /// The first check that selects an object.
     pub(super) fn of_object(&self, kind: &GroupKind, object: &Json) -> Option<&Check> {
         self.all.iter().find(|check| check.written.selects(kind, object))
     }
 }
 
 impl Check {
-    /// What the check says. Whatever goes wrong is said, and counts as not there yet.
+    /// Evaluates the check. An error counts as Progressing and becomes the message.
     pub(super) fn assess(&self, object: &Json) -> Assessment {
         let title = &self.written.title;
-        let ask = |field: &str, expression: &Result<Expression, BadExpression>| match expression {
+        let evaluate = |field: &str, expression: &Result<Expression, BadExpression>| match expression {
             Ok(expression) => expression.holds(object).map_err(|error| format!("{title}: `{field}`: {error}")),
             Err(error) => Err(format!("{title}: `{field}` {error}; upgrade the spoke")),
         };
-        let degraded = self.degraded.as_ref().map_or(Ok(false), |one| ask("degraded", one));
-        match (degraded, ask("healthy", &self.healthy)) {
-            (Ok(true), _) => Assessment::degraded(cut(&format!("{title}: `degraded` holds"))),
+        let degraded = self.degraded.as_ref().map_or(Ok(false), |one| evaluate("degraded", one));
+        match (degraded, evaluate("healthy", &self.healthy)) {
+            (Ok(true), _) => Assessment::degraded(cut(&format!("{title}: `degraded` is true"))),
             (Ok(false), Ok(true)) => Assessment::healthy(),
-            (Ok(false), Ok(false)) => Assessment::progressing(cut(&format!("{title}: `healthy` does not hold yet"))),
-            (Err(said), _) | (Ok(false), Err(said)) => Assessment::progressing(cut(&said)),
+            (Ok(false), Ok(false)) => Assessment::progressing(cut(&format!("{title}: `healthy` is not true yet"))),
+            (Err(message), _) | (Ok(false), Err(message)) => Assessment::progressing(cut(&message)),
         }
     }
 }

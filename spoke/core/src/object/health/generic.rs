@@ -1,6 +1,6 @@
-//! Health of kinds that have no rule, from common status conventions.
+//! Assesses kinds that have no rule, using common status conventions.
 //!
-//! A false alarm blocks a rollout, so only recognized words count and any other status is Healthy.
+//! A false alarm blocks a rollout, so only recognized keywords count, and any other status is Healthy.
 
 mod vocabulary;
 
@@ -22,8 +22,8 @@ pub(super) fn assess(object: &Json, conditions: &Conditions<'_>) -> Assessment {
     if !conditions.has_status {
         return Assessment { lacks_status: true, ..Assessment::healthy() };
     }
-    if let Some(stuck) = conditions.when_true("Stalled").or_else(|| conditions.when_true("Failed")) {
-        return Assessment::degraded(stuck.say());
+    if let Some(failure) = conditions.when_true("Stalled").or_else(|| conditions.when_true("Failed")) {
+        return Assessment::degraded(failure.say());
     }
     let summary = SUMMARY_CONDITIONS.into_iter().find(|name| conditions.get(name).is_some());
     let mut findings = Vec::new();
@@ -131,7 +131,7 @@ fn per_controller(object: &Json) -> Option<Assessment> {
 }
 
 fn with_message(fact: &str, status: &Json) -> String {
-    match MESSAGE_FIELDS.into_iter().map(|at| text(status, at).trim()).find(|message| !message.is_empty()) {
+    match MESSAGE_FIELDS.into_iter().map(|pointer| text(status, pointer).trim()).find(|message| !message.is_empty()) {
         Some(message) => cut(&format!("{fact}: {message}")),
         None => cut(fact),
     }

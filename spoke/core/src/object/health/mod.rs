@@ -1,11 +1,10 @@
-//! How an object is doing, read from the object itself as kstatus does.
+//! Assesses an object's health from its own status, following kstatus.
 //!
-//! Beyond kstatus: a Job is Healthy when Complete, a volume claim that waits for its first
-//! consumer is Healthy, DaemonSets count ready nodes, and what is suspended, paused or scaled to
-//! zero is Healthy.
+//! Differences from kstatus: a Job is Healthy only when Complete, a PersistentVolumeClaim that waits for its first
+//! consumer is Healthy, DaemonSets count ready nodes, and anything suspended, paused or scaled to zero is Healthy.
 //!
-//! Checks that people write ([`Checks`]) come first: where one selects an object, it decides. Then come the kinds of
-//! Kubernetes, then those that people install ([`library`]), and common status conventions ([`generic`]).
+//! The first applicable source decides: custom checks ([`Checks`]), rules for built-in kinds, rules for popular
+//! operators ([`library`]), and common status conventions ([`generic`]).
 
 mod checks;
 mod conditions;
@@ -20,49 +19,45 @@ use crate::port::Depth;
 pub use checks::Checks;
 use conditions::Conditions;
 
-/// How one object is doing.
+/// The health of one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assessment {
-    /// In one word.
     pub health: Health,
-    /// Why it is not Healthy, naming the condition; empty where it is.
+    /// The reason it is not Healthy; empty if it is.
     pub message: String,
-    /// Of a Job or hook Pod that has come to its end and may vanish: whether it succeeded.
+    /// For a finished Job or hook Pod that may be cleaned up: whether it succeeded.
     pub finished: Option<bool>,
-    /// Whether nothing is known because no controller has written a status, where one may be
-    /// expected: the object counts as Healthy unless its kind has a status subresource.
+    /// The object has no status yet, although a controller may write one. It counts as Healthy unless its kind has a
+    /// status subresource.
     pub lacks_status: bool,
-    /// Of a volume claim that waits for its first consumer: its storage class. Where that does not exist, it waits in vain.
+    /// The storage class of a claim that waits for its first consumer. The claim never binds if that class does not
+    /// exist.
     pub class: Option<Box<str>>,
 }
 
 impl Assessment {
-    /// As it should be.
     #[must_use]
     pub fn healthy() -> Self {
         Self { health: Health::Healthy, message: String::new(), finished: None, lacks_status: false, class: None }
     }
 
-    /// Nothing is known.
     #[must_use]
     pub fn unknown(message: impl Into<String>) -> Self {
         Self { health: Health::Unknown, message: message.into(), finished: None, lacks_status: false, class: None }
     }
 
-    /// On its way.
     #[must_use]
     pub fn progressing(message: impl Into<String>) -> Self {
         Self { health: Health::Progressing, message: message.into(), finished: None, lacks_status: false, class: None }
     }
 
-    /// In trouble.
     #[must_use]
     pub fn degraded(message: impl Into<String>) -> Self {
         Self { health: Health::Degraded, message: message.into(), finished: None, lacks_status: false, class: None }
     }
 }
 
-/// How much of a kind must be watched: whole objects where health lies in their status.
+/// How much of each object to watch: whole objects if health depends on their status, otherwise only metadata.
 #[must_use]
 pub fn depth(kind: &GroupKind) -> Depth {
     match (kind.group.as_str(), kind.kind.as_str()) {
@@ -94,7 +89,7 @@ pub fn gets_status(kind: &GroupKind) -> bool {
     matches!(library::known(kind), Some(library::Known::By(_)))
 }
 
-/// Whether kinds of a group come with Kubernetes itself, so that no definition will bring one that is missing.
+/// Whether an API group is built into Kubernetes, so that no CRD can add a missing kind to it.
 #[must_use]
 pub fn is_built_in(group: &str) -> bool {
     const GROUPS: [&str; 17] = [
@@ -116,16 +111,16 @@ pub fn is_built_in(group: &str) -> bool {
         "scheduling.k8s.io",
         "storage.k8s.io",
     ];
-    // Others of k8s.io, as gateway.networking.k8s.io, are definitions like any.
+    // Other k8s.io groups, such as gateway.networking.k8s.io, are ordinary CRDs.
     !group.contains('.') || GROUPS.contains(&group)
 }
 
-/// How an object is doing. A check that selects it decides, unless the object is being deleted or its status is
-/// about an older generation.
+/// Assesses an object. A custom check that selects it decides, unless the object is being deleted or its status refers
+/// to an older generation.
 #[must_use]
 pub fn assess(kind: &GroupKind, object: &Json, checks: &Checks) -> Assessment {
-    if object.pointer("/metadata/deletionTimestamp").is_some_and(|at| !at.is_null()) {
-        // How it ended is told until the last moment: what cleans it away may be fast.
+    if object.pointer("/metadata/deletionTimestamp").is_some_and(|time| !time.is_null()) {
+        // Record the outcome even during deletion, because cleanup can follow completion immediately.
         let finished = outcome(kind, object);
         return Assessment { finished, ..Assessment::progressing("is being deleted") };
     }
@@ -139,7 +134,7 @@ pub fn assess(kind: &GroupKind, object: &Json, checks: &Checks) -> Assessment {
     {
         return rule.assess(object, &conditions);
     }
-    // A Pod that has ended may never observe a later generation.
+    // A finished Pod may never observe a later generation.
     if check.is_none() && is_hook_pod(kind, object) {
         return workload::hook_pod(object, &conditions);
     }
@@ -147,7 +142,7 @@ pub fn assess(kind: &GroupKind, object: &Json, checks: &Checks) -> Assessment {
         return lag;
     }
     if let Some(check) = check {
-        // However well it did: a Job that came to its end is not run again because it was cleaned away.
+        // Regardless of the check's result, a finished Job must not run again because it was cleaned up.
         let finished = outcome(kind, object);
         return Assessment { finished, ..check.assess(object) };
     }
@@ -195,35 +190,34 @@ fn autoscaler(object: &Json, conditions: &Conditions<'_>) -> Assessment {
     }
 }
 
-/// The first that is Degraded, else the first.
+/// The first Degraded assessment, or else the first of any.
 fn worst(found: impl Iterator<Item = Assessment>) -> Option<Assessment> {
     let mut first = None;
-    for one in found {
-        if one.health == Health::Degraded {
-            return Some(one);
+    for item in found {
+        if item.health == Health::Degraded {
+            return Some(item);
         }
-        first = first.or(Some(one));
+        first = first.or(Some(item));
     }
     first
 }
 
-/// A number of the object; `None` where it is missing.
 fn number(object: &Json, pointer: &str) -> Option<i64> {
     object.pointer(pointer).and_then(Json::as_i64)
 }
 
-/// A text of the object; empty where it is missing.
+/// A string field; empty if it is missing.
 fn text<'a>(object: &'a Json, pointer: &str) -> &'a str {
     object.pointer(pointer).and_then(Json::as_str).unwrap_or_default()
 }
 
-/// Status that is about an older generation says nothing yet.
+/// Progressing if the status refers to an older generation.
 fn generation_lag(object: &Json) -> Option<Assessment> {
     let generation = number(object, "/metadata/generation")?;
     let observed = number(object, "/status/observedGeneration")?;
     (observed < generation).then(|| {
         Assessment::progressing(format!(
-            "generation {generation} is not observed by its controller yet (at {observed})"
+            "its controller has not observed generation {generation} yet (last observed: {observed})"
         ))
     })
 }
@@ -233,18 +227,18 @@ fn volume_claim(object: &Json) -> Assessment {
     let annotated = |name: &str| annotation(name).is_some();
     match text(object, "/status/phase") {
         "Bound" => Assessment::healthy(),
-        "Lost" => Assessment::degraded("phase Lost: its volume is gone"),
-        // Kubernetes names a provisioner on the claim once it starts to make a volume, which for
-        // WaitForFirstConsumer is when the first consumer is there.
+        "Lost" => Assessment::degraded("phase Lost: its PersistentVolume no longer exists"),
+        // Kubernetes sets the provisioner annotation when provisioning starts. With WaitForFirstConsumer, that happens
+        // only once a consumer exists.
         "Pending"
             if !annotated("volume.kubernetes.io/storage-provisioner")
                 && !annotated("volume.beta.kubernetes.io/storage-provisioner")
                 && text(object, "/spec/volumeName").is_empty() =>
         {
-            // Whether it does is for its class to say, of which some claims made long ago tell in an annotation.
+            // The storage class decides whether the claim waits for a consumer. Old claims name it in an annotation.
             let class = annotation("volume.beta.kubernetes.io/storage-class");
             match class.unwrap_or_else(|| text(object, "/spec/storageClassName")) {
-                "" => Assessment::progressing("phase Pending: no volume fits, and no storage class is set"),
+                "" => Assessment::progressing("phase Pending: no PersistentVolume matches and no storage class is set"),
                 class => Assessment { class: Some(class.into()), ..Assessment::healthy() },
             }
         }
@@ -266,29 +260,30 @@ fn service(object: &Json) -> Assessment {
         .and_then(Json::as_array)
         .is_some_and(|addresses| !addresses.is_empty());
     if text(object, "/spec/type") == "LoadBalancer" && !has_address {
-        return Assessment::progressing("waits for the address of its load balancer");
+        return Assessment::progressing("waiting for a load balancer address");
     }
     Assessment::healthy()
 }
 
 fn definition(conditions: &Conditions<'_>) -> Assessment {
-    if let Some(refused) = conditions.get("NamesAccepted").filter(|one| one.status == "False") {
-        return Assessment::degraded(refused.say());
+    if let Some(failure) = conditions.get("NamesAccepted").filter(|item| item.status == "False") {
+        return Assessment::degraded(failure.say());
     }
-    let established = conditions.get("Established").filter(|one| one.status == "False" && one.reason != "Installing");
-    if let Some(refused) = established {
-        return Assessment::degraded(refused.say());
+    let established =
+        conditions.get("Established").filter(|item| item.status == "False" && item.reason != "Installing");
+    if let Some(failure) = established {
+        return Assessment::degraded(failure.say());
     }
     conditions.must_be_true("Established")
 }
 
-/// A budget is in force once it was counted. That its pods are too few is their trouble.
+/// A budget is Healthy once its controller has computed a status. Too few ready pods is the workload's problem.
 fn disruption_budget(object: &Json, conditions: &Conditions<'_>) -> Assessment {
-    if let Some(failed) = conditions.get("DisruptionAllowed").filter(|one| one.reason == "SyncFailed") {
+    if let Some(failed) = conditions.get("DisruptionAllowed").filter(|item| item.reason == "SyncFailed") {
         return Assessment::degraded(failed.say());
     }
     match number(object, "/status/desiredHealthy") {
-        None => Assessment::progressing("is not observed by its controller yet"),
+        None => Assessment::progressing("has not been observed by its controller yet"),
         Some(_) => Assessment::healthy(),
     }
 }

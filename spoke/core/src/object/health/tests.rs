@@ -1,4 +1,4 @@
-//! Health of manifests as real controllers leave them.
+//! Tests health assessment with statuses as real controllers write them.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use proto_model::{HealthCheck, object};
@@ -29,11 +29,11 @@ fn condition(name: &str, status: &str, reason: &str, message: &str) -> Json {
 #[test]
 fn deployment_counts_updated_old_and_available_replicas() {
     let deployment = |status: Json| with("apps/v1", "Deployment", json!({"replicas": 3}), status);
-    check(deployment(json!({})), Health::Progressing, "is not observed by its controller yet");
+    check(deployment(json!({})), Health::Progressing, "has not been observed by its controller yet");
     check(
         deployment(json!({"observedGeneration": 1, "replicas": 3, "availableReplicas": 3})),
         Health::Progressing,
-        "generation 2 is not observed by its controller yet (at 1)",
+        "its controller has not observed generation 2 yet (last observed: 1)",
     );
     check(
         deployment(json!({"observedGeneration": 2, "replicas": 3, "updatedReplicas": 1})),
@@ -43,7 +43,7 @@ fn deployment_counts_updated_old_and_available_replicas() {
     check(
         deployment(json!({"observedGeneration": 2, "replicas": 4, "updatedReplicas": 3})),
         Health::Progressing,
-        "1 old replicas are going",
+        "1 old replicas pending termination",
     );
     check(
         deployment(json!({"observedGeneration": 2, "replicas": 3, "updatedReplicas": 3,
@@ -61,7 +61,7 @@ fn deployment_counts_updated_old_and_available_replicas() {
 }
 
 #[test]
-fn deployment_says_why_it_is_stuck() {
+fn stuck_deployment_reports_the_cause() {
     let deployment = |condition: Json| {
         with(
             "apps/v1",
@@ -128,7 +128,7 @@ fn daemon_set_counts_ready_nodes() {
     check(set(status(3, 4)), Health::Progressing, "3 of 4 nodes updated");
     check(set(status(4, 3)), Health::Progressing, "3 of 4 nodes ready");
     check(set(status(4, 4)), Health::Healthy, "");
-    check(set(json!({"observedGeneration": 2})), Health::Progressing, "is not observed by its controller yet");
+    check(set(json!({"observedGeneration": 2})), Health::Progressing, "has not been observed by its controller yet");
 }
 
 #[test]
@@ -144,10 +144,10 @@ fn a_job_is_healthy_when_complete_and_degraded_when_failed() {
     assert_eq!(assess(&kind, &complete, &Checks::default()).finished, Some(true));
     let failed = job(json!({"conditions": [condition("Failed", "True", "BackoffLimitExceeded",
         "Job has reached the specified backoff limit")]}));
-    assert_eq!(assess(&kind, &failed, &Checks::default()).finished, None, "whoever deletes it wants it run again");
+    assert_eq!(assess(&kind, &failed, &Checks::default()).finished, None, "deleting it must rerun it");
     let own = check_of("batch/v1", "Job", "object.status.succeeded == 2", None);
     let checked = assess(&kind, &complete, &Checks::of(std::slice::from_ref(&own)));
-    assert_eq!(checked.finished, Some(true), "a check does not have it run again once it was cleaned away");
+    assert_eq!(checked.finished, Some(true), "a custom check must not rerun a cleaned-up Job");
     let mut cleaned = failed.clone();
     cleaned["spec"]["ttlSecondsAfterFinished"] = json!(60);
     assert_eq!(assess(&kind, &cleaned, &Checks::default()).finished, Some(false));
@@ -168,7 +168,7 @@ fn pods_name_the_container_that_does_not_start() {
         pod(json!({"phase": "Running", "containerStatuses": [
             {"name": "web", "state": {"waiting": {"reason": "CrashLoopBackOff"}}}]})),
         Health::Degraded,
-        "container web waits: CrashLoopBackOff",
+        "container web is waiting: CrashLoopBackOff",
     );
     check(
         pod(json!({"phase": "Pending", "conditions": [
@@ -187,7 +187,7 @@ fn storage_and_services() {
         claim
     };
     check(claim(json!({}), "Bound"), Health::Healthy, "");
-    let no_class = "phase Pending: no volume fits, and no storage class is set";
+    let no_class = "phase Pending: no PersistentVolume matches and no storage class is set";
     check(claim(json!({}), "Pending"), Health::Progressing, no_class);
     check(claim(json!({"volume.beta.kubernetes.io/storage-class": "ebs"}), "Pending"), Health::Healthy, "");
     check(
@@ -195,10 +195,10 @@ fn storage_and_services() {
         Health::Progressing,
         "phase Pending",
     );
-    check(claim(json!({}), "Lost"), Health::Degraded, "phase Lost: its volume is gone");
+    check(claim(json!({}), "Lost"), Health::Degraded, "phase Lost: its PersistentVolume no longer exists");
 
     let balancer = |status: Json| with("v1", "Service", json!({"type": "LoadBalancer"}), status);
-    check(balancer(json!({"loadBalancer": {}})), Health::Progressing, "waits for the address of its load balancer");
+    check(balancer(json!({"loadBalancer": {}})), Health::Progressing, "waiting for a load balancer address");
     check(balancer(json!({"loadBalancer": {"ingress": [{"ip": "1.2.3.4"}]}})), Health::Healthy, "");
     check(with("v1", "Service", json!({"type": "ClusterIP"}), json!({})), Health::Healthy, "");
 }
@@ -250,7 +250,7 @@ fn definitions_and_api_services() {
 }
 
 #[test]
-fn custom_resources_speak_through_conditions() {
+fn custom_resources_are_assessed_by_their_conditions() {
     let custom = |status: Json| with("example.com/v1", "Widget", json!({}), status);
     check(custom(Json::Null), Health::Healthy, "");
     check(custom(json!({"phase": "x"})), Health::Healthy, "");
@@ -269,12 +269,12 @@ fn custom_resources_speak_through_conditions() {
     check(
         custom(json!({"conditions": [{"type": "Ready", "status": "True", "observedGeneration": 1}]})),
         Health::Progressing,
-        "condition Ready is about an older generation",
+        "condition Ready refers to an older generation",
     );
 }
 
 #[test]
-fn what_is_being_deleted_is_on_its_way() {
+fn terminating_object_is_progressing() {
     let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata":
         {"name": "x", "deletionTimestamp": "2025-01-01T00:00:00Z"}});
     check(object, Health::Progressing, "is being deleted");
@@ -299,7 +299,7 @@ fn check_of(api_version: &str, kind: &str, healthy: &str, degraded: Option<&str>
 }
 
 #[test]
-fn a_check_takes_the_place_of_what_is_known_of_the_kind() {
+fn custom_check_replaces_the_built_in_rule() {
     let phase = check_of(
         "example.com/v1",
         "Database",
@@ -313,16 +313,16 @@ fn a_check_takes_the_place_of_what_is_known_of_the_kind() {
         all,
         &database(json!({"phase": "Starting", "conditions": [condition("Ready", "True", "", "")]})),
         Health::Progressing,
-        "HealthCheck main/c: `healthy` does not hold yet",
+        "HealthCheck main/c: `healthy` is not true yet",
     );
-    checked(all, &database(json!({"phase": "Lost"})), Health::Degraded, "HealthCheck main/c: `degraded` holds");
+    checked(all, &database(json!({"phase": "Lost"})), Health::Degraded, "HealthCheck main/c: `degraded` is true");
     checked(
         all,
         &database(json!({"observed": 2})),
         Health::Progressing,
-        "HealthCheck main/c: `healthy`: there is no field \"phase\"",
+        "HealthCheck main/c: `healthy`: field \"phase\" does not exist",
     );
-    // What does not select the object says nothing of it.
+    // A check that does not select the object has no effect.
     let other = check_of("other.com/v1", "Database", "false", None);
     checked(&[other, phase.clone()], &database(json!({"phase": "Running"})), Health::Healthy, "");
     let first = check_of("example.com/v1", "Database", "false", None);
@@ -330,42 +330,47 @@ fn a_check_takes_the_place_of_what_is_known_of_the_kind() {
         &[first, phase.clone()],
         &database(json!({"phase": "Running"})),
         Health::Progressing,
-        "HealthCheck main/c: `healthy` does not hold yet",
+        "HealthCheck main/c: `healthy` is not true yet",
     );
-    // A kind of which only metadata is known otherwise.
+    // A kind that is normally watched by metadata only.
     let map = with("v1", "ConfigMap", json!({}), Json::Null);
     checked(
         &[check_of("v1", "ConfigMap", "object.metadata.name == 'y'", None)],
         &map,
         Health::Progressing,
-        "HealthCheck main/c: `healthy` does not hold yet",
+        "HealthCheck main/c: `healthy` is not true yet",
     );
 }
 
 #[test]
-fn a_check_counts_neither_while_an_object_goes_nor_for_an_older_generation() {
+fn custom_check_is_skipped_for_terminating_objects_and_stale_status() {
     let all = [check_of("example.com/v1", "Database", "true", None)];
     let mut database = with("example.com/v1", "Database", json!({}), json!({"observedGeneration": 1}));
-    checked(&all, &database, Health::Progressing, "generation 2 is not observed by its controller yet (at 1)");
+    checked(
+        &all,
+        &database,
+        Health::Progressing,
+        "its controller has not observed generation 2 yet (last observed: 1)",
+    );
     database["metadata"]["deletionTimestamp"] = "2025-01-01T00:00:00Z".into();
     checked(&all, &database, Health::Progressing, "is being deleted");
 }
 
 #[test]
-fn a_check_that_goes_wrong_says_so_and_is_never_healthy() {
+fn failing_check_reports_the_error_and_is_never_healthy() {
     let database = with("example.com/v1", "Database", json!({"n": 1}), json!({}));
     let check = |healthy: &str, degraded| [check_of("example.com/v1", "Database", healthy, degraded)];
-    let progressing = |all: &[HealthCheck], said: &str| checked(all, &database, Health::Progressing, said);
-    progressing(&check("object.spec.n", None), "HealthCheck main/c: `healthy`: gave no boolean");
-    progressing(&check("object.spec.n / 0 == 1", None), "HealthCheck main/c: `healthy`: something is divided by zero");
-    progressing(&check("true", Some("object.x")), "HealthCheck main/c: `degraded`: there is no field \"x\"");
+    let progressing = |all: &[HealthCheck], message: &str| checked(all, &database, Health::Progressing, message);
+    progressing(&check("object.spec.n", None), "HealthCheck main/c: `healthy`: result is not a boolean");
+    progressing(&check("object.spec.n / 0 == 1", None), "HealthCheck main/c: `healthy`: division by zero");
+    progressing(&check("true", Some("object.x")), "HealthCheck main/c: `degraded`: field \"x\" does not exist");
     let broken = check("objct", None);
     progressing(
         &broken,
-        "HealthCheck main/c: `healthy` names \"objct\", and there is only `object`; upgrade the spoke",
+        "HealthCheck main/c: `healthy` uses unknown variable \"objct\"; only `object` is available; upgrade the spoke",
     );
     let loops = (0..4).fold("true".to_owned(), |inner, n| format!("[1,2,3,4,5,6,7,8,9].all(x{n}, {inner})"));
-    progressing(&check(&loops, None), "HealthCheck main/c: `healthy`: takes more than 5000 steps");
+    progressing(&check(&loops, None), "HealthCheck main/c: `healthy`: exceeded the limit of 5000 loop steps");
 }
 
 #[test]

@@ -1,11 +1,11 @@
-//! How things that run pods are doing.
+//! Health rules for Pods and the built-in workload kinds.
 
 use serde_json::Value as Json;
 
 use super::conditions::Conditions;
 use super::{Assessment, number, text};
 
-// Why a container waits that will not start without help.
+// Waiting reasons of a container that will not start without intervention.
 const HOPELESS: [&str; 6] = [
     "CrashLoopBackOff",
     "ImagePullBackOff",
@@ -28,19 +28,19 @@ fn is_observed(object: &Json) -> bool {
 }
 
 fn not_observed() -> Assessment {
-    Assessment::progressing("is not observed by its controller yet")
+    Assessment::progressing("has not been observed by its controller yet")
 }
 
-/// The first of `counts` that is below `wanted`, in words.
-fn short_of(wanted: i64, counts: &[(&str, i64)]) -> Option<Assessment> {
+/// Reports the first count that is below `desired`.
+fn short_of(desired: i64, counts: &[(&str, i64)]) -> Option<Assessment> {
     counts
         .iter()
-        .find(|(_, have)| *have < wanted)
-        .map(|(what, have)| Assessment::progressing(format!("{have} of {wanted} replicas {what}")))
+        .find(|(_, actual)| *actual < desired)
+        .map(|(state, actual)| Assessment::progressing(format!("{actual} of {desired} replicas {state}")))
 }
 
 pub(super) fn deployment(object: &Json, conditions: &Conditions<'_>) -> Assessment {
-    let wanted = replicas(object);
+    let desired = replicas(object);
     let is_paused = object.pointer("/spec/paused").and_then(Json::as_bool).unwrap_or(false);
     if is_paused {
         return Assessment::healthy();
@@ -54,33 +54,33 @@ pub(super) fn deployment(object: &Json, conditions: &Conditions<'_>) -> Assessme
         return Assessment::degraded(condition.say());
     }
     let updated = count(object, "/status/updatedReplicas");
-    let short = short_of(wanted, &[("updated", updated)]);
-    let short = short.or_else(|| {
+    let shortfall = short_of(desired, &[("updated", updated)]);
+    let shortfall = shortfall.or_else(|| {
         let old = count(object, "/status/replicas") - updated;
-        (old > 0).then(|| Assessment::progressing(format!("{old} old replicas are going")))
+        (old > 0).then(|| Assessment::progressing(format!("{old} old replicas pending termination")))
     });
-    let short = short.or_else(|| {
+    let shortfall = shortfall.or_else(|| {
         short_of(
-            wanted,
+            desired,
             &[
                 ("available", count(object, "/status/availableReplicas")),
                 ("ready", count(object, "/status/readyReplicas")),
             ],
         )
     });
-    match short {
-        None if wanted == 0 => Assessment::healthy(),
+    match shortfall {
+        None if desired == 0 => Assessment::healthy(),
         None => deployment_word(object, conditions),
-        // Why there are too few: a quota, a webhook.
-        Some(short) => {
-            conditions.when_true("ReplicaFailure").map_or(short, |condition| Assessment::progressing(condition.say()))
-        }
+        // ReplicaFailure explains the shortfall, for example a quota or a webhook.
+        Some(shortfall) => conditions
+            .when_true("ReplicaFailure")
+            .map_or(shortfall, |condition| Assessment::progressing(condition.say())),
     }
 }
 
-/// What the controller says of a Deployment whose replicas are all there.
+/// Assesses the conditions of a Deployment that has all of its replicas.
 fn deployment_word(object: &Json, conditions: &Conditions<'_>) -> Assessment {
-    // Without a deadline the controller never says that it is done.
+    // Without a deadline, the controller never reports completion.
     let has_deadline = number(object, "/spec/progressDeadlineSeconds").is_some_and(|secs| secs < i64::from(i32::MAX));
     let progress = conditions.get("Progressing").filter(|condition| {
         has_deadline && !(condition.status == "True" && condition.reason == "NewReplicaSetAvailable")
@@ -89,9 +89,9 @@ fn deployment_word(object: &Json, conditions: &Conditions<'_>) -> Assessment {
     progress.or(available).map_or_else(Assessment::healthy, |condition| Assessment::progressing(condition.say()))
 }
 
-/// Replicas beyond those that are wanted.
-fn going(wanted: i64, have: i64) -> Option<Assessment> {
-    (have > wanted).then(|| Assessment::progressing(format!("{} replicas are going", have - wanted)))
+/// Reports replicas in excess of `desired`.
+fn going(desired: i64, actual: i64) -> Option<Assessment> {
+    (actual > desired).then(|| Assessment::progressing(format!("{} replicas pending termination", actual - desired)))
 }
 
 pub(super) fn replica_set(object: &Json, conditions: &Conditions<'_>) -> Assessment {
@@ -103,9 +103,9 @@ pub(super) fn replica_set(object: &Json, conditions: &Conditions<'_>) -> Assessm
     }
     let counts =
         [("available", count(object, "/status/availableReplicas")), ("ready", count(object, "/status/readyReplicas"))];
-    let wanted = replicas(object);
-    short_of(wanted, &counts)
-        .or_else(|| going(wanted, count(object, "/status/replicas")))
+    let desired = replicas(object);
+    short_of(desired, &counts)
+        .or_else(|| going(desired, count(object, "/status/replicas")))
         .unwrap_or_else(Assessment::healthy)
 }
 
@@ -113,10 +113,10 @@ pub(super) fn stateful_set(object: &Json) -> Assessment {
     if !is_observed(object) {
         return not_observed();
     }
-    let wanted = replicas(object);
-    let short = short_of(wanted, &[("ready", count(object, "/status/readyReplicas"))]);
-    if let Some(short) = short.or_else(|| going(wanted, count(object, "/status/replicas"))) {
-        return short;
+    let desired = replicas(object);
+    let shortfall = short_of(desired, &[("ready", count(object, "/status/readyReplicas"))]);
+    if let Some(shortfall) = shortfall.or_else(|| going(desired, count(object, "/status/replicas"))) {
+        return shortfall;
     }
     if text(object, "/spec/updateStrategy/type") == "OnDelete" {
         return Assessment::healthy();
@@ -126,17 +126,17 @@ pub(super) fn stateful_set(object: &Json) -> Assessment {
     if partition == 0 && (update.is_empty() || current == update) {
         return Assessment::healthy();
     }
-    let to_update = (wanted - partition).max(0);
+    let to_update = (desired - partition).max(0);
     let updated = count(object, "/status/updatedReplicas");
     short_of(to_update, &[("updated", updated)]).unwrap_or_else(Assessment::healthy)
 }
 
 pub(super) fn daemon_set(object: &Json) -> Assessment {
-    let Some(wanted) = number(object, "/status/desiredNumberScheduled").filter(|_| is_observed(object)) else {
+    let Some(desired) = number(object, "/status/desiredNumberScheduled").filter(|_| is_observed(object)) else {
         return not_observed();
     };
-    let on_nodes = |what: &str, have: i64| {
-        (have < wanted).then(|| Assessment::progressing(format!("{have} of {wanted} nodes {what}")))
+    let on_nodes = |state: &str, actual: i64| {
+        (actual < desired).then(|| Assessment::progressing(format!("{actual} of {desired} nodes {state}")))
     };
     let is_rolling = text(object, "/spec/updateStrategy/type") != "OnDelete";
     let updated = is_rolling.then(|| on_nodes("updated", count(object, "/status/updatedNumberScheduled"))).flatten();
@@ -148,16 +148,16 @@ pub(super) fn job(object: &Json, conditions: &Conditions<'_>) -> Assessment {
         return Assessment { finished: Some(true), ..Assessment::healthy() };
     }
     if let Some(condition) = conditions.when_true("Failed") {
-        // Where nothing cleans it away by itself, whoever deletes it wants it run again.
-        let cleans_itself = object.pointer("/spec/ttlSecondsAfterFinished").is_some_and(|ttl| !ttl.is_null());
-        return Assessment { finished: cleans_itself.then_some(false), ..Assessment::degraded(condition.say()) };
+        // Without a TTL only a person deletes a failed Job, and that is a request to run it again.
+        let has_ttl = object.pointer("/spec/ttlSecondsAfterFinished").is_some_and(|ttl| !ttl.is_null());
+        return Assessment { finished: has_ttl.then_some(false), ..Assessment::degraded(condition.say()) };
     }
     if object.pointer("/spec/suspend").and_then(Json::as_bool).unwrap_or(false) {
         return Assessment::healthy();
     }
     let (done, failed) = (count(object, "/status/succeeded"), count(object, "/status/failed"));
-    let wanted = number(object, "/spec/completions").unwrap_or(1);
-    Assessment::progressing(format!("has no condition Complete yet: {done} of {wanted} succeeded, {failed} failed"))
+    let desired = number(object, "/spec/completions").unwrap_or(1);
+    Assessment::progressing(format!("has no condition Complete yet: {done} of {desired} succeeded, {failed} failed"))
 }
 
 pub(super) fn pod(object: &Json, conditions: &Conditions<'_>) -> Assessment {
@@ -177,7 +177,7 @@ pub(super) fn pod(object: &Json, conditions: &Conditions<'_>) -> Assessment {
         let reason = text(container, "/state/waiting/reason");
         if HOPELESS.contains(&reason) {
             let name = text(container, "/name");
-            return Assessment::degraded(format!("container {name} waits: {reason}"));
+            return Assessment::degraded(format!("container {name} is waiting: {reason}"));
         }
     }
     match conditions.get("PodScheduled").filter(|condition| condition.status == "False") {

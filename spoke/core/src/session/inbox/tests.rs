@@ -1,4 +1,4 @@
-//! Changes put together from parts, good and bad.
+//! Tests the assembly of deltas from valid and invalid parts.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use proto_model::assign::{Assignment, RuleVersions};
@@ -60,7 +60,7 @@ fn body_part(object: &Object, base: Option<&Object>) -> BodyPart {
     BodyPart { digest: object.digest, base: base.map(|base| base.digest), bytes: pack(&object.body, prefix).into() }
 }
 
-/// A ledger that holds `main/web` with these objects.
+/// A ledger that contains `main/web` with these objects.
 fn holding(objects: &[&Object]) -> (Ledger, Contents) {
     let (ledger, contents) = (Ledger::default(), Contents::new());
     let variant = variant(objects);
@@ -74,14 +74,14 @@ fn holding(objects: &[&Object]) -> (Ledger, Contents) {
 }
 
 #[test]
-fn differences_build_on_what_is_held() {
+fn decompresses_parts_against_stored_bases() {
     let (one, two) = (object("a", 500), object("a", 600));
     let kept = object("b", 10);
     let (ledger, contents) = holding(&[&one, &kept]);
     let (old, new) = (variant(&[&one, &kept]), variant(&[&two, &kept]));
     let mut inbox = open(delta(&ledger, &[("main/web", entry(&new))]), &ledger, &contents);
     inbox.take_variant(&variant_part(&new, Some(&old)), &contents).unwrap();
-    assert_eq!(inbox.missing(), (vec![], vec![two.digest]), "what is held is not asked for");
+    assert_eq!(inbox.missing(), (vec![], vec![two.digest]), "stored bodies are not requested");
     inbox.take_body(&body_part(&two, Some(&one)), &contents).unwrap();
     assert!(inbox.is_complete());
     let change = inbox.close(&ledger, &contents).unwrap();
@@ -102,7 +102,7 @@ fn bodies_may_come_before_their_variant() {
 }
 
 #[test]
-fn a_base_that_does_not_fit_is_asked_for_whole_once() {
+fn requests_a_part_in_full_after_one_base_mismatch() {
     let (one, two, other) = (object("a", 500), object("a", 600), object("c", 700));
     let (ledger, contents) = holding(&[&one]);
     let new = variant(&[&two]);
@@ -111,19 +111,19 @@ fn a_base_that_does_not_fit_is_asked_for_whole_once() {
     let part = body_part(&two, Some(&other));
     assert_eq!(inbox.take_body(&part, &contents), Ok(()));
     assert_eq!(inbox.missing().1, [two.digest]);
-    assert!(inbox.take_body(&part, &contents).is_err(), "a second time it is refused");
+    assert!(inbox.take_body(&part, &contents).is_err(), "the second mismatch is an error");
     inbox.take_body(&body_part(&two, None), &contents).unwrap();
     assert!(inbox.is_complete());
 }
 
 #[test]
-fn unknown_rules_and_settings_are_too_much_for_this_spoke() {
+fn unknown_rules_and_settings_report_spoke_too_old() {
     let one = object("a", 1);
     let (ledger, contents) = (Ledger::default(), Contents::new());
     let Entry::Run(mut assignment) = entry(&variant(&[&one])) else { unreachable!() };
     assignment.rules = RuleVersions { ordering: RULES.ordering + 1, ..RULES };
-    let refused = Inbox::open(delta(&ledger, &[("main/web", Entry::Run(assignment.clone()))]), &ledger, &contents);
-    assert!(refused.unwrap_err().starts_with("spoke too old: bundle main/web"));
+    let rejected = Inbox::open(delta(&ledger, &[("main/web", Entry::Run(assignment.clone()))]), &ledger, &contents);
+    assert!(rejected.unwrap_err().starts_with("spoke too old: bundle main/web"));
 
     let text = br#"{"settings":{"magic":true},"objects":[]}"#;
     let part = VariantPart { digest: Digest::of(text), base: None, bytes: pack(text, b"").into() };
@@ -134,19 +134,19 @@ fn unknown_rules_and_settings_are_too_much_for_this_spoke() {
 }
 
 #[test]
-fn a_change_for_another_root_or_to_another_root_is_refused() {
+fn rejects_a_wrong_base_or_resulting_root() {
     let one = object("a", 1);
     let (ledger, contents) = holding(&[&one]);
     let mut other_base = delta(&ledger, &[]);
     other_base.base = Digest::of(b"x");
-    assert!(Inbox::open(other_base, &ledger, &contents).unwrap_err().contains("is for root"));
+    assert!(Inbox::open(other_base, &ledger, &contents).unwrap_err().contains("is based on root"));
     let mut other_root = delta(&ledger, &[]);
     other_root.root = Digest::of(b"x");
-    assert!(Inbox::open(other_root, &ledger, &contents).unwrap_err().contains("leads to root"));
+    assert!(Inbox::open(other_root, &ledger, &contents).unwrap_err().contains("produces root"));
 }
 
 #[test]
-fn a_body_that_is_no_canonical_object_is_refused() {
+fn rejects_a_non_canonical_body() {
     let text = br#"{"b": 1}"#;
     let part = BodyPart { digest: Digest::of(text), base: None, bytes: pack(text, b"").into() };
     let (ledger, contents) = (Ledger::default(), Contents::new());

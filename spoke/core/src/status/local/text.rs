@@ -1,4 +1,4 @@
-//! Tables for people, and the ConfigMap that shows how a cluster stands.
+//! Formats status as text: tables for the CLI, and the data of the status ConfigMap.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -8,7 +8,7 @@ pub use proto_model::printable::line;
 
 use super::{Bundle, Status, Suspended, time};
 
-/// Lines with columns that stand under each other. The last column may be long; nothing follows it.
+/// Formats rows as aligned columns. The last column may be long, because nothing follows it.
 #[must_use]
 pub fn table(rows: &[Vec<String>]) -> String {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
@@ -18,27 +18,27 @@ pub fn table(rows: &[Vec<String>]) -> String {
     for row in rows {
         let mut line = String::new();
         for (cell, width) in row.iter().zip(&widths) {
-            // Writing to a text has no way to fail.
+            // Writing to a `String` cannot fail.
             let _ = write!(line, "{:<width$}   ", self::line(cell));
         }
-        // Blanks at the end of a line make YAML print it as one unreadable string.
+        // Trailing spaces would make YAML print the table as one unreadable quoted string.
         out.push_str(line.trim_end());
         out.push('\n');
     }
     out
 }
 
-/// One suspension in words: `main/web until 2026-05-01T02:13:00Z by hub: reason`.
+/// Formats a suspension: `main/web until 2026-05-01T02:13:00Z by hub: reason`.
 #[must_use]
-pub fn suspended(one: &Suspended) -> String {
-    let what = one.bundle.as_deref().unwrap_or("the whole cluster");
-    let place = if one.at_hub { " at the hub" } else { "" };
-    let by = if one.by.is_empty() { place.to_owned() } else { format!(" by {}{place}", line(&one.by)) };
-    let why = if one.reason.is_empty() { String::new() } else { format!(": {}", line(&one.reason)) };
-    format!("{what} until {}{by}{why}", time::utc(one.until_unix_millis))
+pub fn suspended(item: &Suspended) -> String {
+    let scope = item.bundle.as_deref().unwrap_or("the whole cluster");
+    let place = if item.at_hub { " at the hub" } else { "" };
+    let by = if item.by.is_empty() { place.to_owned() } else { format!(" by {}{place}", line(&item.by)) };
+    let reason = if item.reason.is_empty() { String::new() } else { format!(": {}", line(&item.reason)) };
+    format!("{scope} until {}{by}{reason}", time::utc(item.until_unix_millis))
 }
 
-/// How many bundles are how: `12 bundles: 10 Applied and Healthy, 1 Failed, 1 Degraded`.
+/// Counts bundles by status: `12 bundles: 10 Applied and Healthy, 1 Failed, 1 Degraded`.
 #[must_use]
 pub fn count(status: &Status) -> String {
     let total = status.bundles.len() as u64 + status.bundles_more;
@@ -46,16 +46,16 @@ pub fn count(status: &Status) -> String {
     for bundle in &status.bundles {
         *counts.entry(word(bundle)).or_default() += 1;
     }
-    let well = counts.remove(WELL).unwrap_or(0);
-    let mut parts = vec![format!("{well} {WELL}")];
-    parts.extend(counts.into_iter().map(|(word, count)| format!("{count} {word}")));
+    let healthy = counts.remove(WELL).unwrap_or(0);
+    let mut parts = vec![format!("{healthy} {WELL}")];
+    parts.extend(counts.into_iter().map(|(label, count)| format!("{count} {label}")));
     let bundles = if total == 1 { "bundle" } else { "bundles" };
     format!("{total} {bundles}: {}", parts.join(", "))
 }
 
 const WELL: &str = "Applied and Healthy";
 
-/// The one word that matters of a bundle.
+/// A bundle's overall status: its health once it is Applied, and otherwise its sync status.
 fn word(bundle: &Bundle) -> &str {
     match (bundle.sync.as_str(), bundle.health.as_str()) {
         ("Applied", "Healthy") => WELL,
@@ -64,7 +64,7 @@ fn word(bundle: &Bundle) -> &str {
     }
 }
 
-/// Drift and suspension of a bundle beside its words.
+/// The FLAGS column: `drifted` and `suspended`.
 #[must_use]
 pub fn flags(bundle: &Bundle) -> String {
     let drifted = bundle.drifted.then_some("drifted");
@@ -72,16 +72,16 @@ pub fn flags(bundle: &Bundle) -> String {
     drifted.into_iter().chain(suspended).collect::<Vec<_>>().join(",")
 }
 
-/// The ConfigMap's data. It has no time that passes: what does not change reads the same.
+/// The data of the status ConfigMap. It contains no relative times, so an unchanged status produces identical data.
 #[must_use]
 pub fn summary(status: &Status) -> BTreeMap<String, String> {
     let since = |millis: Option<u64>| millis.map_or_else(String::new, |at| format!(" since {}", time::utc(at)));
     let hub = match (status.hub.is_attached, status.hub.since_unix_millis) {
-        (true, at) => format!("attached{}", since(at)),
-        (false, at) => format!("not reached{}; the cluster is kept as it was last assigned", since(at)),
+        (true, at) => format!("connected{}", since(at)),
+        (false, at) => format!("unreachable{}; still reconciling the last assignments", since(at)),
     };
     let hub = match status.hub.id.as_str() {
-        "" => "none: this cluster is in no fleet now".to_owned(),
+        "" => "none: this cluster is not part of a fleet".to_owned(),
         id => format!("{}, {hub}", line(id)),
     };
     let mut head = vec![
@@ -91,28 +91,28 @@ pub fn summary(status: &Status) -> BTreeMap<String, String> {
         vec!["generation".to_owned(), status.generation.to_string()],
         vec!["state".to_owned(), count(status)],
     ];
-    head.extend(status.suspended.iter().map(|one| vec!["suspended".to_owned(), suspended(one)]));
-    if let Some(trouble) = &status.ledger_trouble {
-        head.push(vec!["ledger".to_owned(), format!("can't be written: {}", line(&trouble.message))]);
+    head.extend(status.suspended.iter().map(|item| vec!["suspended".to_owned(), suspended(item)]));
+    if let Some(error) = &status.ledger_trouble {
+        head.push(vec!["ledger".to_owned(), format!("write failed: {}", line(&error.message))]);
     }
     if !status.search_trouble.is_empty() {
         head.push(vec!["search".to_owned(), line(&status.search_trouble)]);
     }
     let titles = ["BUNDLE", "SYNC", "HEALTH", "FLAGS", "OBJECTS", "VARIANT", "SINCE"].map(str::to_owned);
     let mut rows = vec![titles.to_vec()];
-    rows.extend(status.bundles.iter().map(|one| {
+    rows.extend(status.bundles.iter().map(|item| {
         vec![
-            one.bundle.clone(),
-            one.sync.clone(),
-            one.health.clone(),
-            flags(one),
-            one.objects.to_string(),
-            one.variant.clone(),
-            if one.since_unix_millis == 0 { String::new() } else { time::utc(one.since_unix_millis) },
+            item.bundle.clone(),
+            item.sync.clone(),
+            item.health.clone(),
+            flags(item),
+            item.objects.to_string(),
+            item.variant.clone(),
+            if item.since_unix_millis == 0 { String::new() } else { time::utc(item.since_unix_millis) },
         ]
     }));
-    let ailing = status.bundles.iter().filter(|one| !one.problem.is_empty());
-    let problems: String = ailing.map(|one| format!("{}: {}\n", one.bundle, line(&one.problem))).collect();
+    let with_problems = status.bundles.iter().filter(|item| !item.problem.is_empty());
+    let problems: String = with_problems.map(|item| format!("{}: {}\n", item.bundle, line(&item.problem))).collect();
     let third = limits::STATUS_BYTES_MAX / 3;
     let mut data = BTreeMap::from([
         ("cluster".to_owned(), bounded(&table(&head), third, 0)),
@@ -124,19 +124,19 @@ pub fn summary(status: &Status) -> BTreeMap<String, String> {
     data
 }
 
-/// The first lines that fit, and how many there are beside them.
+/// Keeps the first lines that fit in `bytes_max`, and appends a count of the omitted ones.
 fn bounded(text: &str, bytes_max: usize, more: u64) -> String {
-    let (mut kept, mut left_out) = (String::new(), more);
+    let (mut kept, mut omitted) = (String::new(), more);
     for line in text.lines() {
-        if left_out > more || kept.len() + line.len() + 1 > bytes_max {
-            left_out += 1;
+        if omitted > more || kept.len() + line.len() + 1 > bytes_max {
+            omitted += 1;
         } else {
             kept.push_str(line);
             kept.push('\n');
         }
     }
-    if left_out > 0 {
-        kept.push_str(&format!("and {left_out} more\n"));
+    if omitted > 0 {
+        kept.push_str(&format!("and {omitted} more\n"));
     }
     kept
 }
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn it_reads_well_in_yaml() {
+    fn summary_is_readable_in_yaml() {
         let mut status = status();
         status.bundles[1].problem = "Deployment.apps db/pg is\nbroken".into();
         status.bundles[1].drifted = true;
@@ -184,7 +184,7 @@ mod tests {
         let data = summary(&status);
         assert_eq!(
             data["cluster"],
-            "cluster      edge-1\nspoke        1.2.3\nhub          h, attached since 1970-01-01T00:00:00Z\n\
+            "cluster      edge-1\nspoke        1.2.3\nhub          h, connected since 1970-01-01T00:00:00Z\n\
              generation   7\nstate        2 bundles: 1 Applied and Healthy, 1 Degraded\n\
              suspended    the whole cluster until 1970-01-01T00:00:00Z by hub: night\n"
         );
@@ -199,23 +199,23 @@ mod tests {
     }
 
     #[test]
-    fn it_is_bounded() {
+    fn summary_size_is_bounded() {
         let mut status = status();
-        let mut one = bundle(&"n".repeat(104), "Applied", "Degraded");
-        one.problem = "p".repeat(limits::PROBLEM_BYTES_MAX);
-        status.bundles = vec![one; limits::BUNDLES_PER_CLUSTER_MAX * 2];
+        let mut item = bundle(&"n".repeat(104), "Applied", "Degraded");
+        item.problem = "p".repeat(limits::PROBLEM_BYTES_MAX);
+        status.bundles = vec![item; limits::BUNDLES_PER_CLUSTER_MAX * 2];
         status.bundles_more = 5;
         let data = summary(&status);
         assert!(data.values().map(String::len).sum::<usize>() < limits::STATUS_BYTES_MAX + 100);
-        let told = data["bundles"].lines().count() - 2;
-        let more = limits::BUNDLES_PER_CLUSTER_MAX * 2 - told + 5;
-        assert!(data["bundles"].ends_with(&format!("\nand {more} more\n")), "{told}");
+        let listed = data["bundles"].lines().count() - 2;
+        let more = limits::BUNDLES_PER_CLUSTER_MAX * 2 - listed + 5;
+        assert!(data["bundles"].ends_with(&format!("\nand {more} more\n")), "{listed}");
     }
 
     #[test]
-    fn what_is_not_there_is_said_so() {
+    fn summary_reports_an_unreachable_hub() {
         let mut status = status();
         status.hub = HubLink { id: "h".into(), ..HubLink::default() };
-        assert!(summary(&status)["cluster"].contains("h, not reached; the cluster is kept"));
+        assert!(summary(&status)["cluster"].contains("h, unreachable; still reconciling"));
     }
 }

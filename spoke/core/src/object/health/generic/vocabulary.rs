@@ -8,7 +8,7 @@ const NEGATION: &str = "no not non without on ignore ignored recovered resolved 
 const SWITCHED_OFF: &str = "paused suspended disabled stopped hibernated skipped";
 const GOAL: &str = "ready healthy synced synchronized valid reconciled deployed installed success compliant";
 const NOT_CURRENT: &str = "last latest previous prev desired target expected";
-/// Longer text is prose, where one word says too little.
+/// Longer text is a sentence, in which a single keyword is not reliable.
 const WORDS_MAX: usize = 6;
 
 /// The lowercase words of `UpdateFailed`, `update_failed` or `UPDATE FAILED: details`.
@@ -31,7 +31,7 @@ impl Phrase {
     }
 
     pub(super) fn is_failure(&self) -> bool {
-        // A leading noun is no failure: `FailureDomainsReady`, `ErrorPagesConfigured`.
+        // A leading noun does not indicate a failure: `FailureDomainsReady`, `ErrorPagesConfigured`.
         (self.0 == ["red"] || self.starts_with("failed invalid") || self.ends_with(FAILURE)) && !self.contains(NEGATION)
     }
 

@@ -1,6 +1,6 @@
-//! Kinds whose health is counted or compared rather than read off a condition.
+//! Custom health functions for kinds that need counts or comparisons instead of a condition lookup.
 //!
-//! Each function says what stands in the way of Healthy; `None` is no objection.
+//! Each function returns the reason that the object is not Healthy, or `None` if it finds none.
 
 use proto_model::report::cut;
 use serde_json::Value as Json;
@@ -12,13 +12,13 @@ fn count(object: &Json, pointer: &str) -> i64 {
     number(object, pointer).unwrap_or(0)
 }
 
-/// The first number that is below what is wanted, in words.
-fn short_of(wanted: i64, what: &str, counts: &[(&str, i64)]) -> Option<Assessment> {
-    let (done, have) = counts.iter().find(|(_, have)| *have < wanted)?;
-    Some(Assessment::progressing(format!("{have} of {wanted} {what} {done}")))
+/// Reports the first count that is below `desired`.
+fn short_of(desired: i64, noun: &str, counts: &[(&str, i64)]) -> Option<Assessment> {
+    let (state, actual) = counts.iter().find(|(_, actual)| *actual < desired)?;
+    Some(Assessment::progressing(format!("{actual} of {desired} {noun} {state}")))
 }
 
-/// A Rollout of Argo.
+/// An Argo Rollout.
 pub(super) fn rollout(object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
     if let Some(lag) = rollout_lag(object) {
         return Some(lag);
@@ -48,44 +48,46 @@ pub(super) fn rollout(object: &Json, conditions: &Conditions<'_>) -> Option<Asse
     }
 }
 
-/// Rollouts write the observed generation as text, and old ones a hash in its place.
+/// Rollouts store the observed generation as a string, and old versions store a hash instead.
 fn rollout_lag(object: &Json) -> Option<Assessment> {
     let generation = number(object, "/metadata/generation")?;
-    let written = object.pointer("/status/observedGeneration");
-    let observed = match written {
+    let field = object.pointer("/status/observedGeneration");
+    let observed = match field {
         Some(Json::String(text)) => text.parse().ok(),
         other => other.and_then(Json::as_i64),
     };
-    match (written, observed) {
-        (None, _) => Some(Assessment::progressing("is not observed by its controller yet")),
+    match (field, observed) {
+        (None, _) => Some(Assessment::progressing("has not been observed by its controller yet")),
         (_, Some(observed)) if observed < generation => Some(Assessment::progressing(format!(
-            "generation {generation} is not observed by its controller yet (at {observed})"
+            "its controller has not observed generation {generation} yet (last observed: {observed})"
         ))),
         _ => None,
     }
 }
 
 fn rollout_count(object: &Json) -> Option<Assessment> {
-    let wanted = number(object, "/spec/replicas").unwrap_or(1);
+    let desired = number(object, "/spec/replicas").unwrap_or(1);
     let updated = count(object, "/status/updatedReplicas");
     let old = count(object, "/status/replicas") - updated;
     let is_canary = object.pointer("/spec/strategy/canary").is_some();
-    short_of(wanted, "replicas", &[("updated", updated), ("available", count(object, "/status/availableReplicas"))])
-        .or_else(|| (is_canary && old > 0).then(|| Assessment::progressing(format!("{old} old replicas are going"))))
+    short_of(desired, "replicas", &[("updated", updated), ("available", count(object, "/status/availableReplicas"))])
+        .or_else(|| {
+            (is_canary && old > 0).then(|| Assessment::progressing(format!("{old} old replicas pending termination")))
+        })
 }
 
-/// Whether the newest pods are those that count.
+/// Reports a rollout whose newest pods have not been promoted yet.
 fn rollout_step(object: &Json) -> Option<Assessment> {
     let newest = text(object, "/status/currentPodHash");
     let stable = match text(object, "/status/stableRS") {
         "" => text(object, "/status/canary/stableRS"),
         stable => stable,
     };
-    let said = if object.pointer("/spec/strategy/blueGreen").is_some() {
+    let description = if object.pointer("/spec/strategy/blueGreen").is_some() {
         if text(object, "/status/blueGreen/activeSelector") != newest {
-            "its active service leads to the old replicas"
+            "its active service still points to the old replicas"
         } else if !stable.is_empty() && stable != newest {
-            "its analysis has not ended yet"
+            "its analysis has not finished yet"
         } else {
             return None;
         }
@@ -96,53 +98,56 @@ fn rollout_step(object: &Json) -> Option<Assessment> {
     } else {
         return None;
     };
-    Some(Assessment::progressing(said))
+    Some(Assessment::progressing(description))
 }
 
-/// An Application of Argo CD: what it says of itself, and the error that keeps it from saying anything.
+/// An Argo CD Application: its own health, or the error that prevents Argo CD from computing it.
 pub(super) fn application(object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
     let health = text(object, "/status/health/status");
     if matches!(health, "Healthy" | "Suspended") {
         return None;
     }
-    // Its conditions have no status: they are there or not.
+    // Its conditions have no status; their presence means True.
     if let Some(error) = conditions.iter().find(|condition| condition.name.ends_with("Error")) {
         return Some(Assessment::degraded(cut(&format!("condition {}: {}", error.name, error.message()))));
     }
     let message = text(object, "/status/health/message");
-    let said = match (health, message) {
-        ("", _) => "has no health yet".to_owned(),
+    let description = match (health, message) {
+        ("", _) => "has no health status yet".to_owned(),
         (health, "") => format!("health is {health}"),
         (health, message) => cut(&format!("health is {health}: {message}")),
     };
-    Some(if health == "Degraded" { Assessment::degraded(said) } else { Assessment::progressing(said) })
+    Some(if health == "Degraded" { Assessment::degraded(description) } else { Assessment::progressing(description) })
 }
 
-/// What makes machines: a MachineDeployment, a MachineSet, a control plane.
+/// A Cluster API MachineDeployment, MachineSet or control plane.
 pub(super) fn machines(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
     if let Some(lag) = generation_lag(object) {
         return Some(lag);
     }
-    for at in ["/status/failureMessage", "/status/failureReason"] {
-        let failure = text(object, at);
+    for pointer in ["/status/failureMessage", "/status/failureReason"] {
+        let failure = text(object, pointer);
         if !failure.is_empty() {
             return Some(Assessment::degraded(cut(&format!("failed: {failure}"))));
         }
     }
-    let wanted = number(object, "/spec/replicas").unwrap_or(1);
-    let have = count(object, "/status/replicas");
-    // Called otherwise since v1beta2; a MachineSet did not count them before.
+    let desired = number(object, "/spec/replicas").unwrap_or(1);
+    let actual = count(object, "/status/replicas");
+    // The field was renamed in v1beta2. Before that, a MachineSet did not have it.
     let updated =
-        number(object, "/status/upToDateReplicas").or(number(object, "/status/updatedReplicas")).unwrap_or(have);
-    short_of(wanted, "machines", &[("there", have), ("up to date", updated)])
-        .or_else(|| (have > wanted).then(|| Assessment::progressing(format!("{} machines are going", have - wanted))))
-        .or_else(|| short_of(wanted, "machines", &[("ready", count(object, "/status/readyReplicas"))]))
+        number(object, "/status/upToDateReplicas").or(number(object, "/status/updatedReplicas")).unwrap_or(actual);
+    short_of(desired, "machines", &[("created", actual), ("up to date", updated)])
+        .or_else(|| {
+            (actual > desired)
+                .then(|| Assessment::progressing(format!("{} machines pending deletion", actual - desired)))
+        })
+        .or_else(|| short_of(desired, "machines", &[("ready", count(object, "/status/readyReplicas"))]))
 }
 
-/// A MachineHealthCheck of Cluster API.
+/// A Cluster API MachineHealthCheck.
 pub(super) fn machine_health_check(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
     let Some(healthy) = number(object, "/status/currentHealthy") else {
-        // Left out where it is zero.
+        // The field is omitted when it is zero.
         let is_counted = number(object, "/status/expectedMachines").is_some();
         return (!is_counted).then(|| Assessment::progressing("has not counted its machines yet"));
     };
@@ -150,7 +155,7 @@ pub(super) fn machine_health_check(object: &Json, _: &Conditions<'_>) -> Option<
     (healthy < expected).then(|| Assessment::degraded(format!("{healthy} of {expected} machines are healthy")))
 }
 
-/// A secret for many namespaces, of External Secrets. Of its conditions the last counts.
+/// A ClusterExternalSecret or ClusterPushSecret. The last of its conditions applies.
 pub(super) fn spread_secret(object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
     let names = ["Ready", "PartiallyReady", "NotReady"];
     let Some(last) = conditions.iter().filter(|condition| names.contains(&condition.name)).last() else {
@@ -162,29 +167,30 @@ pub(super) fn spread_secret(object: &Json, conditions: &Conditions<'_>) -> Optio
     if last.status == "Unknown" {
         return Some(Assessment::progressing(last.say()));
     }
-    let failed = object.pointer("/status/failedNamespaces/0").map(|one| {
-        let (namespace, reason) = (text(one, "/namespace"), text(one, "/reason"));
+    let failed = object.pointer("/status/failedNamespaces/0").map(|item| {
+        let (namespace, reason) = (text(item, "/namespace"), text(item, "/reason"));
         format!("; namespace {namespace}: {reason}")
     });
     Some(Assessment::degraded(cut(&format!("{}{}", last.say(), failed.unwrap_or_default()))))
 }
 
-/// Istio's analysis of a piece of its configuration.
+/// Errors from Istio's configuration analysis.
 pub(super) fn istio(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
     let messages = object.pointer("/status/validationMessages").and_then(Json::as_array)?;
-    let error = messages.iter().find(|one| text(one, "/level").eq_ignore_ascii_case("error"))?;
-    let said = ["/type/code", "/code", "/type/name", "/message", "/documentationUrl"];
-    let said: Vec<&str> = said.iter().map(|at| text(error, at)).filter(|part| !part.is_empty()).collect();
-    Some(Assessment::degraded(cut(&format!("validation message of level Error: {}", said.join(": ")))))
+    let error = messages.iter().find(|item| text(item, "/level").eq_ignore_ascii_case("error"))?;
+    let description = ["/type/code", "/code", "/type/name", "/message", "/documentationUrl"];
+    let description: Vec<&str> =
+        description.iter().map(|pointer| text(error, pointer)).filter(|part| !part.is_empty()).collect();
+    Some(Assessment::degraded(cut(&format!("validation error: {}", description.join(": ")))))
 }
 
-/// A Pooler of CloudNativePG.
+/// A CloudNativePG Pooler.
 pub(super) fn pooler(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
-    let wanted = number(object, "/spec/instances").unwrap_or(1);
-    short_of(wanted, "instances", &[("there", count(object, "/status/instances"))])
+    let desired = number(object, "/spec/instances").unwrap_or(1);
+    short_of(desired, "instances", &[("created", count(object, "/status/instances"))])
 }
 
-/// What CloudNativePG puts into a database. It writes the observed generation only once it succeeded.
+/// A CloudNativePG Database, Publication or Subscription. The operator writes the observed generation only on success.
 pub(super) fn applied(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
     let lag = generation_lag(object);
     let is_observed = lag.is_none() && number(object, "/status/observedGeneration").is_some();
@@ -196,16 +202,16 @@ pub(super) fn applied(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
         Some(true) => lag,
         Some(false) if is_observed => Some(Assessment::degraded(cut(&format!("applied is false{message}")))),
         Some(false) => Some(Assessment::progressing(cut(&format!("applied is false{message}")))),
-        None => Some(Assessment::progressing("was not applied to its database yet")),
+        None => Some(Assessment::progressing("has not been applied to its database yet")),
     }
 }
 
-/// The pods of a StrimziPodSet.
+/// A StrimziPodSet.
 pub(super) fn pod_set(object: &Json, _: &Conditions<'_>) -> Option<Assessment> {
-    let wanted = object.pointer("/spec/pods").and_then(Json::as_array).map_or(0, Vec::len);
-    let wanted = i64::try_from(wanted).unwrap_or(i64::MAX);
+    let desired = object.pointer("/spec/pods").and_then(Json::as_array).map_or(0, Vec::len);
+    let desired = i64::try_from(desired).unwrap_or(i64::MAX);
     let counts = [("current", count(object, "/status/currentPods")), ("ready", count(object, "/status/readyPods"))];
-    generation_lag(object).or_else(|| short_of(wanted, "pods", &counts))
+    generation_lag(object).or_else(|| short_of(desired, "pods", &counts))
 }
 
 /// An OLM Subscription. An installed operator keeps working without its catalog or install plan.

@@ -1,8 +1,11 @@
-//! What is known of kinds that people install: which of their conditions and phases mean what.
+//! Health rules for the custom resources of popular operators.
 //!
-//! A table ([`table`]) of small rules ([`rule`]) that are read, not run: nothing is compiled or allocated for a kind
-//! before an object of it is judged, and what a rule finds is said in the words of the object's own conditions. The
-//! few kinds that need counting have a function ([`by_hand`]). Versions do not count: a group and kind have one rule.
+//! The rules ([`rule`]) are static data in a [`table`], so a kind costs nothing until one of its objects is assessed.
+//! Messages quote the object's own conditions. The few kinds that need counting have a function in [`custom`]. Rules
+//! apply to a group and kind, regardless of version.
+//!
+//! The tests check the rules against the live objects in `tests/health`, and generate the tables in
+//! `docs/reference/health.md`.
 
 mod by_hand;
 mod rule;
@@ -14,16 +17,15 @@ use proto_model::GroupKind;
 
 pub(super) use rule::Rule;
 
-/// What the library knows of a kind.
+/// How the library assesses a kind.
 #[derive(Clone, Copy)]
 pub(super) enum Known {
-    /// No controller ever writes how it is: it is Healthy as soon as it is there.
+    /// No controller writes a status, so the object is Healthy as soon as it exists.
     Silent,
-    /// How to read its status.
     By(&'static Rule),
 }
 
-/// What is known of a kind; `None` where the library does not know it.
+/// Looks up a kind; `None` if the library has no entry for it.
 pub(super) fn known(kind: &GroupKind) -> Option<Known> {
     let rows = table::LIBRARY.iter().flat_map(|family| family.rows);
     let mut rows = rows.filter(|row| row.group == kind.group);

@@ -1,4 +1,4 @@
-//! A rule: how to read the status of one kind.
+//! Declarative rules for reading health from an object's status.
 
 use proto_model::object;
 use proto_model::report::cut;
@@ -7,103 +7,98 @@ use serde_json::Value as Json;
 use super::super::conditions::{Condition, Conditions};
 use super::super::{Assessment, generation_lag, text, worst};
 
-/// How to read a status. The questions are asked in the order of the fields, and the first that has an answer decides,
-/// save that of `phase`, `good`, `by_hand` and `parts` an answer of Degraded counts before any other. Where none has
-/// an answer, the object is Healthy.
+/// The health rule of one kind. Its tests run in field order and the first with a result decides, except that among
+/// `phase`, `required`, `custom` and `parts` a Degraded result takes precedence. If no test has a result, the object is
+/// Healthy.
 pub(in crate::object::health) struct Rule {
-    /// Somebody wants it to rest: Healthy, whatever else is there.
+    /// If any of these matches, the object is intentionally paused and counts as Healthy.
     pub(super) rest: &'static [Rest],
-    /// Whether some controllers never write a status, so that there is nothing to wait for.
+    /// Some installations never write a status, so do not wait for one.
     pub(super) may_stay_silent: bool,
     /// Degraded while one of these conditions is True.
     pub(super) bad: &'static [Bad],
     /// Progressing while one of these conditions is True.
     pub(super) busy: &'static [&'static str],
-    /// A word that says where it stands.
     pub(super) phase: Option<Phase>,
     /// All of these conditions must be True.
     pub(super) good: &'static [Good],
-    /// Conditions that say more where a good one is not True.
+    /// Conditions that add detail to the message when a required one is not True.
     pub(super) more: &'static [&'static str],
-    /// What needs counting; it minds the observed generation itself. `None`: has no objection.
+    /// A custom function, which must check the observed generation itself.
     pub(super) by_hand: Option<fn(&Json, &Conditions<'_>) -> Option<Assessment>>,
-    /// Parts with conditions of their own.
+    /// Nested statuses with their own conditions.
     pub(super) parts: Option<Parts>,
-    /// Progressing while one of these conditions is True, though all that must be True is.
+    /// Progressing while one of these conditions is True, even though all required ones are True.
     pub(super) finishing: &'static [&'static str],
 }
 
-/// A sign that an object is meant to rest: suspended, paused, switched off.
+/// A sign that an object is intentionally suspended, paused or disabled.
 pub(super) enum Rest {
     /// A field is true.
     Flag(&'static str),
     /// A field has this value.
     Is(&'static str, &'static str),
-    /// An annotation has this value; an empty one stands for any.
+    /// An annotation has this value; an empty value matches any.
     Annotation(&'static str, &'static str),
     /// A condition is True.
     Condition(&'static str),
 }
 
-/// A condition that is bad news when it is True.
+/// A condition that means Degraded when it is True.
 pub(super) struct Bad {
     pub(super) name: &'static str,
-    /// Reasons with which it means nothing bad.
+    /// Reasons for which it is not a failure.
     pub(super) unless: &'static [&'static str],
 }
 
 /// A condition that must be True.
 pub(super) struct Good {
     pub(super) name: &'static str,
-    /// What it means when it is False. Anything else that is not True means Progressing.
+    /// The health when it is False. Any other status except True means Progressing.
     pub(super) when_false: WhenFalse,
-    /// Reasons with which False means the other of Degraded and Progressing.
+    /// Reasons that swap the meaning of False between Degraded and Progressing.
     pub(super) unless: &'static [&'static str],
-    /// Whether it must be there.
+    /// If false, the condition may be absent.
     pub(super) is_needed: bool,
 }
 
-/// What a condition that must be True means when it is False.
+/// The health of an object whose required condition is False.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum WhenFalse {
-    /// Something is wrong.
     Degraded,
-    /// It is on its way.
     Progressing,
-    /// The condition says it itself: with severity Error something is wrong.
+    /// Degraded if the condition has severity Error, otherwise Progressing.
     AsSevere,
 }
 
-/// A word in the status.
+/// A status field with a fixed set of values, such as `phase`.
 pub(super) struct Phase {
-    /// Where it stands.
+    /// JSON pointer to the field.
     pub(super) at: &'static str,
-    /// Words that have no objection. All that are in no list mean Progressing.
+    /// Values that are consistent with Healthy. Values in neither list mean Progressing.
     pub(super) healthy: &'static [&'static str],
-    /// Words for trouble.
+    /// Values that mean Degraded.
     pub(super) degraded: &'static [&'static str],
-    /// Where the status says why.
+    /// JSON pointers to explanatory messages. The first that is not empty is shown.
     pub(super) why: &'static [&'static str],
 }
 
-/// A list in the status, each item with conditions of its own.
+/// A list in the status whose items have their own conditions.
 pub(super) struct Parts {
-    /// Where the list stands.
+    /// JSON pointer to the list.
     pub(super) list: &'static str,
-    /// What an item is called.
+    /// The noun for an item in messages, such as `listener`.
     pub(super) called: &'static str,
-    /// Where an item says its name.
+    /// JSON pointers to the parts of an item's name.
     pub(super) name: &'static [&'static str],
-    /// As of a rule.
     pub(super) bad: &'static [Bad],
-    /// As of a rule.
     pub(super) good: &'static [Good],
-    /// Whether there must be an item about the current generation.
+    /// Whether at least one item must refer to the current generation.
     pub(super) is_needed: bool,
 }
 
 impl Rule {
-    /// A rule without any question.
+    /// A rule without any tests.
     pub(super) const NONE: Self = Self {
         rest: &[],
         may_stay_silent: false,
@@ -117,9 +112,9 @@ impl Rule {
         finishing: &[],
     };
 
-    /// How an object is doing that is not being deleted.
+    /// Assesses an object that is not being deleted.
     pub(in crate::object::health) fn assess(&self, object: &Json, conditions: &Conditions<'_>) -> Assessment {
-        if self.rest.iter().any(|rest| rest.holds(object, conditions)) {
+        if self.rest.iter().any(|pause| pause.holds(object, conditions)) {
             return Assessment::healthy();
         }
         if !conditions.has_status {
@@ -133,33 +128,33 @@ impl Rule {
             .unwrap_or_else(Assessment::healthy)
     }
 
-    /// What stands in the way of Healthy: trouble comes before what is on its way.
+    /// The reason that the object is not Healthy, preferring Degraded over Progressing.
     fn objection(&self, object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
-        let objections = [
+        let findings = [
             self.phase.as_ref().and_then(|phase| phase.objection(object)),
             shortcoming(self.good, conditions).map(|found| self.with_more(found, conditions)),
-            self.by_hand.and_then(|judge| judge(object, conditions)),
+            self.by_hand.and_then(|assess| judge(object, conditions)),
             self.parts.as_ref().and_then(|parts| parts.objection(object)),
         ];
-        worst(objections.into_iter().flatten())
+        worst(findings.into_iter().flatten())
     }
 
-    /// Some controllers write the observed generation of the whole status only after a success: where the condition
-    /// that decides names a generation, that counts.
+    /// Some controllers update `status.observedGeneration` only after a success, so the deciding condition's own
+    /// `observedGeneration` takes precedence.
     fn lag(&self, object: &Json, conditions: &Conditions<'_>) -> Option<Assessment> {
         if self.by_hand.is_some() {
             return None;
         }
-        let decides = self.good.iter().find_map(|good| conditions.get(good.name));
-        let is_dated = decides.is_some_and(|condition| condition.is_dated && condition.is_current);
-        if is_dated { None } else { generation_lag(object) }
+        let deciding = self.good.iter().find_map(|required| conditions.get(required.name));
+        let is_up_to_date = deciding.is_some_and(|condition| condition.is_dated && condition.is_current);
+        if is_up_to_date { None } else { generation_lag(object) }
     }
 
     fn with_more(&self, found: Assessment, conditions: &Conditions<'_>) -> Assessment {
-        let more = self.more.iter().find_map(|name| conditions.get(name).filter(|more| more.status == "False"));
-        match more {
-            Some(more) if !more.reason.is_empty() => {
-                Assessment { message: cut(&format!("{}; {}", found.message, more.say())), ..found }
+        let detail = self.more.iter().find_map(|name| conditions.get(name).filter(|detail| detail.status == "False"));
+        match detail {
+            Some(detail) if !detail.reason.is_empty() => {
+                Assessment { message: cut(&format!("{}; {}", found.message, detail.say())), ..found }
             }
             _ => found,
         }
@@ -169,8 +164,8 @@ impl Rule {
 impl Rest {
     fn holds(&self, object: &Json, conditions: &Conditions<'_>) -> bool {
         match self {
-            Self::Flag(at) => object.pointer(at).and_then(Json::as_bool).unwrap_or(false),
-            Self::Is(at, value) => text(object, at) == *value,
+            Self::Flag(pointer) => object.pointer(pointer).and_then(Json::as_bool).unwrap_or(false),
+            Self::Is(pointer, value) => text(object, pointer) == *value,
             Self::Annotation(name, value) => {
                 object::annotation(object, name).is_some_and(|found| value.is_empty() || found == *value)
             }
@@ -179,23 +174,23 @@ impl Rest {
     }
 }
 
-/// The first bad condition that is True.
-fn trouble(bad: &[Bad], conditions: &Conditions<'_>) -> Option<Assessment> {
-    bad.iter().find_map(|bad| {
-        let found = conditions.when_true(bad.name).filter(|condition| condition.is_current)?;
-        (!bad.unless.contains(&found.reason)).then(|| Assessment::degraded(found.say()))
+/// Reports the first failure condition that is True.
+fn trouble(failure: &[Bad], conditions: &Conditions<'_>) -> Option<Assessment> {
+    failure.iter().find_map(|failure| {
+        let found = conditions.when_true(failure.name).filter(|condition| condition.is_current)?;
+        (!failure.unless.contains(&found.reason)).then(|| Assessment::degraded(found.say()))
     })
 }
 
-/// The first of some conditions that is True and says that it goes on.
+/// Reports the first of these conditions that is True for the current generation.
 fn busy(names: &[&str], conditions: &Conditions<'_>) -> Option<Assessment> {
     let mut found = names.iter().filter_map(|name| conditions.when_true(name));
     found.find(|condition| condition.is_current).map(|condition| Assessment::progressing(condition.say()))
 }
 
-/// The first good condition that is not True; one that means Degraded comes first.
-fn shortcoming(good: &[Good], conditions: &Conditions<'_>) -> Option<Assessment> {
-    worst(good.iter().filter_map(|good| good.objection(conditions)))
+/// Reports the first required condition that is not True, preferring one that means Degraded.
+fn shortcoming(required: &[Good], conditions: &Conditions<'_>) -> Option<Assessment> {
+    worst(required.iter().filter_map(|required| required.objection(conditions)))
 }
 
 impl Good {
@@ -205,7 +200,7 @@ impl Good {
             None if self.is_needed => Some(Assessment::progressing(format!("has no condition {name} yet"))),
             None => None,
             Some(condition) if !condition.is_current => {
-                Some(Assessment::progressing(format!("condition {name} is about an older generation")))
+                Some(Assessment::progressing(format!("condition {name} refers to an older generation")))
             }
             Some(condition) if condition.status == "True" => None,
             Some(condition) if condition.status == "False" && self.is_trouble(condition) => {
@@ -216,36 +211,36 @@ impl Good {
     }
 
     fn is_trouble(&self, condition: &Condition<'_>) -> bool {
-        let is_other = self.unless.contains(&condition.reason);
+        let is_exception = self.unless.contains(&condition.reason);
         match self.when_false {
-            WhenFalse::Degraded => !is_other,
-            WhenFalse::Progressing => is_other,
+            WhenFalse::Degraded => !is_exception,
+            WhenFalse::Progressing => is_exception,
             WhenFalse::AsSevere => condition.severity == "Error",
         }
     }
 }
 
 impl Phase {
-    /// What a word is called: the last step of its path.
+    /// The field's name: the last segment of its pointer.
     pub(super) fn called(&self) -> &'static str {
         self.at.rsplit('/').next().unwrap_or(self.at)
     }
 
     fn objection(&self, object: &Json) -> Option<Assessment> {
-        let (called, phase) = (self.called(), text(object, self.at));
+        let (field, phase) = (self.called(), text(object, self.at));
         if phase.is_empty() {
-            return Some(Assessment::progressing(format!("has no {called} yet")));
+            return Some(Assessment::progressing(format!("has no {field} yet")));
         }
         if self.healthy.contains(&phase) {
             return None;
         }
-        let why = self.why.iter().map(|at| text(object, at)).find(|why| !why.is_empty());
-        let said = match why {
-            Some(why) => cut(&format!("{called} is {phase}: {why}")),
-            None => format!("{called} is {phase}"),
+        let reason = self.why.iter().map(|pointer| text(object, pointer)).find(|reason| !reason.is_empty());
+        let message = match reason {
+            Some(reason) => cut(&format!("{field} is {phase}: {reason}")),
+            None => format!("{field} is {phase}"),
         };
-        let is_trouble = self.degraded.contains(&phase);
-        Some(if is_trouble { Assessment::degraded(said) } else { Assessment::progressing(said) })
+        let is_degraded = self.degraded.contains(&phase);
+        Some(if is_degraded { Assessment::degraded(message) } else { Assessment::progressing(message) })
     }
 }
 
@@ -255,11 +250,11 @@ impl Parts {
         let parts: Vec<(&Json, Conditions<'_>)> = items
             .iter()
             .map(|item| (item, Conditions::of_part(object, item)))
-            // Others are left of a reference that the spec no longer makes.
+            // Outdated items belong to references that were removed from the spec.
             .filter(|(_, conditions)| conditions.is_any_current())
             .collect();
         if self.is_needed && parts.is_empty() {
-            return Some(Assessment::progressing(format!("no {} has answered yet", self.called)));
+            return Some(Assessment::progressing(format!("no {} has reported a status yet", self.called)));
         }
         worst(parts.iter().filter_map(|(item, conditions)| {
             let found = trouble(self.bad, conditions).or_else(|| shortcoming(self.good, conditions))?;
@@ -269,7 +264,8 @@ impl Parts {
     }
 
     fn name_of(&self, item: &Json) -> String {
-        let names: Vec<&str> = self.name.iter().map(|at| text(item, at)).filter(|name| !name.is_empty()).collect();
+        let names: Vec<&str> =
+            self.name.iter().map(|pointer| text(item, pointer)).filter(|name| !name.is_empty()).collect();
         names.join("/")
     }
 }

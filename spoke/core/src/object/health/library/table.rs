@@ -1,4 +1,4 @@
-//! The kinds of the library, family by family.
+//! The table of health rules, grouped by project, and the constructors that its rows use.
 
 mod data;
 mod delivery;
@@ -16,15 +16,14 @@ use openshift::{OLM, ROUTES};
 use platform::{CLUSTER_API, EXTERNAL_SECRETS, KEDA, PROMETHEUS, SEALED_SECRETS};
 use storage::{ELASTIC, ROOK, SNAPSHOTS};
 
-/// Kinds of one project.
+/// The kinds of one project.
 pub(super) struct Family {
-    /// The project.
-    #[cfg_attr(not(test), expect(dead_code, reason = "the page for operators is made of it"))]
+    #[cfg_attr(not(test), expect(dead_code, reason = "used to generate the health reference"))]
     pub(super) name: &'static str,
     pub(super) rows: &'static [Row],
 }
 
-/// Kinds that are judged alike. Where a kind stands in two rows, the first counts.
+/// Kinds that share a rule. If several rows match a kind, the first applies.
 pub(super) struct Row {
     pub(super) group: &'static str,
     pub(super) kinds: &'static [&'static str],
@@ -46,37 +45,35 @@ const fn bad(name: &'static str) -> Bad {
     Bad { name, unless: &[] }
 }
 
-/// It must be there and True; False means Degraded.
+/// A condition that must exist and be True. False means Degraded.
 const fn good(name: &'static str) -> Good {
     Good { name, when_false: WhenFalse::Degraded, unless: &[], is_needed: true }
 }
 
 impl Good {
-    /// With these reasons False means the other of Degraded and Progressing.
+    /// These reasons swap the meaning of False between Degraded and Progressing.
     const fn unless(self, reasons: &'static [&'static str]) -> Self {
         Self { unless: reasons, ..self }
     }
 
-    /// It may be missing.
     const fn if_there(self) -> Self {
         Self { is_needed: false, ..self }
     }
 
-    /// False means that it is on its way.
+    /// False means Progressing instead of Degraded.
     const fn mild(self) -> Self {
         Self { when_false: WhenFalse::Progressing, ..self }
     }
 
-    /// The condition says itself how bad it is.
+    /// False means Degraded only with severity Error.
     const fn by_severity(self) -> Self {
         Self { when_false: WhenFalse::AsSevere, ..self }
     }
 }
 
-/// What most projects do: Ready is True, or False where something is wrong, or Unknown in between.
+/// The common convention: Ready is True when healthy, False on failure and Unknown in between.
 const READY: Rule = Rule { good: &[good("Ready")], ..Rule::NONE };
 
-/// The library.
 pub(super) const LIBRARY: &[Family] = &[
     Family { name: "cert-manager", rows: CERT_MANAGER },
     Family { name: "Argo Rollouts, Argo CD, Argo Workflows", rows: ARGO },

@@ -1,5 +1,6 @@
-//! The library against live objects: `tests/health` holds one file a family, each document headed by the verdict it
-//! must get and what it shows; beside it stand the reasons.
+//! Checks the rules against captured objects. `tests/health` has one YAML file per project, in which each document
+//! starts with a comment giving the expected health and a description. The `.out` file beside it has the expected
+//! messages.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::fs;
@@ -13,9 +14,8 @@ use super::*;
 use crate::port::Depth;
 
 struct Case {
-    /// The verdict that it must get.
+    /// The expected health.
     wanted: String,
-    /// What it shows.
     name: String,
     object: Json,
 }
@@ -24,7 +24,7 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/health")
 }
 
-/// The cases of every file, by the name of the file.
+/// The cases in each file.
 fn cases() -> Vec<(PathBuf, Vec<Case>)> {
     let mut paths: Vec<PathBuf> = fs::read_dir(folder()).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "yaml"));
@@ -38,44 +38,45 @@ fn read(path: &Path) -> Vec<Case> {
     documents
         .map(|document| {
             let heading = document.trim_start().lines().next().unwrap_or_default();
-            let Some((wanted, name)) = heading.strip_prefix("# ").and_then(|heading| heading.split_once(": ")) else {
-                panic!("{}: a document must begin with `# Verdict: what it shows`, not {heading:?}", path.display());
+            let Some((expected_health, name)) = heading.strip_prefix("# ").and_then(|heading| heading.split_once(": "))
+            else {
+                panic!("{}: a document must begin with `# Health: description`, not {heading:?}", path.display());
             };
             let object = serde_saphyr::from_str(document).unwrap_or_else(|error| panic!("{heading}: {error}"));
-            Case { wanted: wanted.into(), name: name.into(), object }
+            Case { wanted: expected_health.into(), name: name.into(), object }
         })
         .collect()
 }
 
-/// Holds a text against a file, which UPDATE=1 writes.
+/// Compares text with a golden file. `UPDATE=1` rewrites the file.
 #[track_caller]
 fn expect(path: &Path, found: &str) {
     if std::env::var_os("UPDATE").is_some() {
         fs::write(path, found).unwrap();
     }
     let expected = fs::read_to_string(path).unwrap_or_default();
-    assert_eq!(found, expected, "{} differs; UPDATE=1 writes what is found", path.display());
+    assert_eq!(found, expected, "{} differs; run with UPDATE=1 to rewrite it", path.display());
 }
 
 #[test]
-fn live_objects_get_the_verdict_that_stands_above_them() {
-    let mut wrong = String::new();
+fn captured_objects_have_the_expected_health() {
+    let mut mismatches = String::new();
     let mut reasons = Vec::new();
     for (path, cases) in cases() {
         let mut found = String::new();
         for case in &cases {
             let identity = object::identity(&case.object).unwrap();
-            let verdict = assess(&identity.kind, &case.object, &Checks::default());
-            let said = format!("{}: {}\n  {identity}: {}\n", verdict.health, case.name, verdict.message);
-            if verdict.health.to_string() != case.wanted {
-                wrong.push_str(&format!("wanted {} of {said}", case.wanted));
+            let assessment = assess(&identity.kind, &case.object, &Checks::default());
+            let line = format!("{}: {}\n  {identity}: {}\n", assessment.health, case.name, assessment.message);
+            if assessment.health.to_string() != case.wanted {
+                mismatches.push_str(&format!("expected {} for {line}", case.wanted));
             }
-            assert_eq!(verdict.health == Health::Healthy, verdict.message.is_empty(), "{said}");
-            found.push_str(&said);
+            assert_eq!(assessment.health == Health::Healthy, assessment.message.is_empty(), "{line}");
+            found.push_str(&line);
         }
         reasons.push((path.with_extension("out"), found));
     }
-    assert!(wrong.is_empty(), "{wrong}");
+    assert!(mismatches.is_empty(), "{mismatches}");
     reasons.iter().for_each(|(path, found)| expect(path, found));
 }
 
@@ -88,12 +89,14 @@ fn every_rule_has_an_object_that_is_healthy_and_one_that_is_not() {
         .collect();
     let mut missing = String::new();
     for row in table::LIBRARY.iter().flat_map(|family| family.rows) {
-        let is_of = |kind: &GroupKind| {
+        let is_in_row = |kind: &GroupKind| {
             kind.group == row.group && (row.kinds == table::ANY || row.kinds.contains(&kind.kind.as_str()))
         };
-        let has = |healthy: bool| all.iter().any(|(kind, wanted)| is_of(kind) && (wanted == "Healthy") == healthy);
-        let is_silent = matches!(row.known, Known::Silent);
-        if !has(true) || !(is_silent || has(false)) {
+        let has = |healthy: bool| {
+            all.iter().any(|(kind, expected_health)| is_in_row(kind) && (expected_health == "Healthy") == healthy)
+        };
+        let has_no_status = matches!(row.known, Known::Silent);
+        if !has(true) || !(has_no_status || has(false)) {
             missing.push_str(&format!("{}\n", words::kinds(row)));
         }
     }
@@ -101,7 +104,7 @@ fn every_rule_has_an_object_that_is_healthy_and_one_that_is_not() {
 }
 
 #[test]
-fn a_check_of_people_goes_before_the_library() {
+fn custom_check_overrides_the_library() {
     let check = |api_version: &str, kind: &str| {
         let healthy = "object.metadata.name == 'other'".to_owned();
         let (title, api_version, kind) = ("HealthCheck main/c".into(), api_version.to_owned(), kind.to_owned());
@@ -109,21 +112,21 @@ fn a_check_of_people_goes_before_the_library() {
     };
     let all = [check("cert-manager.io/v1", "Certificate"), check("monitoring.coreos.com/v1", "ServiceMonitor")];
     let checks = Checks::of(&all);
-    for written in &all {
+    for definition in &all {
         let object = serde_json::json!({
-            "apiVersion": written.api_version, "kind": written.kind, "metadata": {"name": "x"},
+            "apiVersion": definition.api_version, "kind": definition.kind, "metadata": {"name": "x"},
             "status": {"conditions": [{"type": "Ready", "status": "True"}]},
         });
         let kind = object::identity(&object).unwrap().kind;
         assert_eq!(assess(&kind, &object, &Checks::default()), Assessment::healthy());
         let found = assess(&kind, &object, &checks);
-        let unmet = "HealthCheck main/c: `healthy` does not hold yet";
+        let unmet = "HealthCheck main/c: `healthy` is not true yet";
         assert_eq!((found.health, found.message.as_str()), (Health::Progressing, unmet));
     }
 }
 
 #[test]
-fn what_gets_no_status_is_watched_by_its_metadata_and_not_waited_for() {
+fn kinds_without_status_are_watched_by_metadata_and_not_awaited() {
     let kind = |group: &str, kind: &str| GroupKind { group: group.into(), kind: kind.into() };
     let monitor = kind("monitoring.coreos.com", "ServiceMonitor");
     assert_eq!((depth(&monitor), gets_status(&monitor)), (Depth::Metadata, false));
@@ -138,21 +141,21 @@ fn what_gets_no_status_is_watched_by_its_metadata_and_not_waited_for() {
 }
 
 #[test]
-fn kinds_stand_in_the_library_once() {
+fn no_row_is_hidden_by_an_earlier_one() {
     let rows = || table::LIBRARY.iter().flat_map(|family| family.rows);
     for (at, row) in rows().enumerate() {
         for kind in row.kinds {
             let hides = rows()
                 .take(at)
                 .any(|other| other.group == row.group && (other.kinds.contains(kind) || other.kinds == table::ANY));
-            assert!(!hides, "{kind}.{} stands in an earlier row", row.group);
+            assert!(!hides, "{kind}.{} is hidden by an earlier row", row.group);
         }
     }
 }
 
 #[test]
-fn the_page_for_operators_says_what_the_rules_do() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/health.md");
+fn health_reference_matches_the_rules() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/health.md");
     let text = fs::read_to_string(&path).unwrap();
     let (start, end) = ("<!-- tables: made by the tests of spoke-core -->\n", "<!-- end of tables -->");
     let (before, rest) = text.split_once(start).unwrap();

@@ -1,4 +1,4 @@
-//! Data: CloudNativePG, Strimzi.
+//! Rules for CloudNativePG and Strimzi.
 
 use super::super::by_hand;
 use super::super::rule::{Bad, Phase, Rest, Rule};
@@ -67,7 +67,7 @@ pub(super) const STRIMZI: &[Row] = &[
             ..Rule::NONE
         },
     ),
-    // A proposal waits for a person, and one that was stopped is meant to be.
+    // A proposal waits for manual approval, and a stopped rebalance was stopped on purpose.
     by(
         "kafka.strimzi.io",
         &["KafkaRebalance"],

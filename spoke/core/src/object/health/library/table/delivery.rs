@@ -1,4 +1,4 @@
-//! Certificates and delivery: cert-manager, Argo, Flux, Flagger.
+//! Rules for cert-manager, Argo, Flux and Flagger.
 
 use super::super::by_hand;
 use super::super::rule::{Good, Phase, Rest, Rule};
@@ -36,7 +36,7 @@ pub(super) const CERT_MANAGER: &[Row] = &[
     by("trust.cert-manager.io", &["Bundle"], &Rule { good: &[good("Synced")], ..Rule::NONE }),
 ];
 
-/// What runs to an end, as Argo Rollouts does it.
+/// Argo Rollouts resources that run to completion.
 const RUN: Rule = Rule {
     phase: Some(Phase {
         at: "/status/phase",
@@ -103,7 +103,7 @@ const FLUX_RULE: Rule = Rule {
 pub(super) const FLUX: &[Row] = &[
     by("kustomize.toolkit.fluxcd.io", &["Kustomization"], &FLUX_RULE),
     by("helm.toolkit.fluxcd.io", &["HelmRelease"], &FLUX_RULE),
-    // One for an OCI registry is a name, and nobody writes a status.
+    // A HelmRepository of type `oci` is only a reference and never gets a status.
     by(
         "source.toolkit.fluxcd.io",
         &["HelmRepository"],
@@ -120,7 +120,7 @@ pub(super) const FLUX: &[Row] = &[
         &["GitRepository", "OCIRepository", "HelmChart", "Bucket", "ExternalArtifact"],
         &FLUX_RULE,
     ),
-    // What these depend on is a reference that leads nowhere.
+    // For these kinds DependencyNotReady indicates a dangling reference, so it counts as Degraded.
     by(
         "image.toolkit.fluxcd.io",
         &["ImageRepository", "ImagePolicy", "ImageUpdateAutomation"],

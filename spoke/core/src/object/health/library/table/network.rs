@@ -1,4 +1,4 @@
-//! Networks: the Gateway API, Knative, Istio.
+//! Rules for the Gateway API, Knative and Istio.
 
 use super::super::by_hand;
 use super::super::rule::{Good, Parts, Rule};
@@ -71,7 +71,7 @@ pub(super) const KNATIVE: &[Row] = &[
     by("operator.knative.dev", ANY, &READY),
 ];
 
-/// Istio writes a status only where it was told to, and Healthy is what nobody complains about.
+/// Istio writes a status only if configured to, so an object is Healthy unless its status reports a problem.
 const ISTIO_RULE: Rule = Rule {
     may_stay_silent: true,
     good: &[good("Accepted").if_there(), good("Reconciled").mild().if_there()],

@@ -1,10 +1,10 @@
-//! Platforms: Cluster API, the Prometheus operator, KEDA, External Secrets, Sealed Secrets.
+//! Rules for Cluster API, the Prometheus operator, KEDA, External Secrets and Sealed Secrets.
 
 use super::super::by_hand;
 use super::super::rule::{Phase, Rest, Rule};
 use super::{ANY, READY, Row, bad, by, good, silent};
 
-/// Cluster API pauses by field, by annotation, and tells it in a condition.
+/// Cluster API objects are paused by a field or an annotation, and report it in a condition.
 const PAUSED: &[Rest] =
     &[Rest::Flag("/spec/paused"), Rest::Annotation("cluster.x-k8s.io/paused", ""), Rest::Condition("Paused")];
 
