@@ -79,11 +79,11 @@ pub enum Problem {
 
 /// A value that cannot be converted to the requested type. Never contains the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("is not a valid {form}: {wanted}")]
+#[error("is not a valid {form}: {expected}")]
 pub struct BadValue {
     pub form: Form,
     /// Describes the valid values.
-    pub wanted: &'static str,
+    pub expected: &'static str,
 }
 
 /// Checks that a value can be converted to the type of `form`.
@@ -115,7 +115,7 @@ fn typed(form: Form, value: &Value) -> Result<Json, BadValue> {
         }
         Form::Json => (serde_json::from_str(text).ok(), "expected a single JSON value"),
     };
-    converted.ok_or(BadValue { form, wanted: expected })
+    converted.ok_or(BadValue { form, expected })
 }
 
 /// Binds variables into a manifest.

@@ -103,6 +103,6 @@ impl<'a> Hook<'a> {
 
     fn has(self, event: &str) -> bool {
         let (Self::Helm(events) | Self::Argo(events) | Self::Own(events)) = self;
-        events.split(',').any(|one| one.trim().eq_ignore_ascii_case(event))
+        events.split(',').any(|listed| listed.trim().eq_ignore_ascii_case(event))
     }
 }

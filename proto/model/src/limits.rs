@@ -114,7 +114,6 @@ pub const REPORTS_WAITING_MAX: usize = 65_536;
 /// Requests (attaches, enrolments, operator commands) queued for the leader.
 pub const ASKS_WAITING_MAX: usize = 1_024;
 /// Interval between full planning passes. A deletion that the guard holds may become allowed as time passes.
-/// enough time has passed.
 pub const PLAN_AGAIN_SECS: u64 = 60;
 
 /// Largest rendered manifest, as canonical JSON.

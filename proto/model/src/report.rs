@@ -7,20 +7,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Digest, Identity};
 
-macro_rules! words {
-    ($(#[$doc:meta])* $name:ident { $($(#[$word_doc:meta])* $word:ident),+ $(,)? }) => {
+macro_rules! status_enum {
+    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident),+ $(,)? }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        pub enum $name { $($(#[$word_doc])* $word),+ }
+        pub enum $name { $($(#[$variant_doc])* $variant),+ }
 
         impl $name {
             /// Every variant, in declaration order. Stored bitmaps depend on this order.
-            pub const ALL: &'static [Self] = &[$(Self::$word),+];
+            pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
             /// The variant's name, which appears in the API and in metrics.
             #[must_use]
             pub fn as_str(self) -> &'static str {
-                match self { $(Self::$word => stringify!($word)),+ }
+                match self { $(Self::$variant => stringify!($variant)),+ }
             }
         }
 
@@ -32,7 +32,7 @@ macro_rules! words {
     };
 }
 
-words! {
+status_enum! {
     /// The progress of applying a bundle's objects.
     Sync {
         /// Assigned, but not reported on yet.
@@ -50,7 +50,7 @@ words! {
     }
 }
 
-words! {
+status_enum! {
     /// The health of a bundle's objects.
     Health {
         /// Not ready yet.

@@ -115,7 +115,7 @@ impl Ignore {
     /// Whether the rule selects an object, disregarding labels.
     #[must_use]
     pub fn may_select(&self, identity: &Identity) -> bool {
-        let is = |wanted: &Option<String>, text: &str| wanted.as_deref().is_none_or(|wanted| wanted == text);
+        let is = |expected: &Option<String>, text: &str| expected.as_deref().is_none_or(|expected| expected == text);
         let matches_glob =
             |glob: &Option<String>, text: &str| glob.as_deref().is_none_or(|glob| glob_matches(glob, text));
         is(&self.group, &identity.kind.group)

@@ -329,7 +329,7 @@ proptest! {
     #[test]
     fn a_value_never_becomes_structure(manifest in manifest(), value in ".{0,20}") {
         let typed = uses(&manifest, &binds()).is_ok_and(|uses| {
-            uses.iter().any(|one| one.form != Form::Text)
+            uses.iter().any(|used| used.form != Form::Text)
         });
         prop_assume!(!typed);
         if let Ok(bound) = bind(&manifest, &table(&value), &binds()) {
@@ -359,13 +359,13 @@ proptest! {
     fn uses_lists_exactly_the_required_variables(manifest in manifest()) {
         if let Ok(uses) = uses(&manifest, &binds()) {
             let enough: Variables =
-                uses.iter().map(|one| (one.name.clone(), Value::Number("1".into()))).collect();
+                uses.iter().map(|used| (used.name.clone(), Value::Number("1".into()))).collect();
             prop_assert!(bind(&manifest, &enough, &binds()).is_ok());
-            if let Some(one) = uses.first() {
+            if let Some(used) = uses.first() {
                 let mut short = enough;
-                short.0.remove(&one.name);
+                short.0.remove(&used.name);
                 let error = bind(&manifest, &short, &binds()).unwrap_err();
-                prop_assert_eq!(error.problem, Problem::Missing(one.name.clone()));
+                prop_assert_eq!(error.problem, Problem::Missing(used.name.clone()));
             }
         }
     }

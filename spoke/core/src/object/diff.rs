@@ -83,7 +83,10 @@ impl Seen {
             owns_replicas: live.owns_replicas,
             manual_fields: live.manual_fields.clone(),
             hook_run: live.hook_run.clone(),
-            is_unlabelled: live.object.as_ref().is_some_and(|one| one["metadata"]["labels"][OWNER_LABEL].is_null()),
+            is_unlabelled: live
+                .object
+                .as_ref()
+                .is_some_and(|object| object["metadata"]["labels"][OWNER_LABEL].is_null()),
             assessment,
         }
     }

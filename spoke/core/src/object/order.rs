@@ -101,7 +101,7 @@ pub fn endpoint_wait_millis(manifest: &Json) -> u64 {
 pub fn is_answered(slice: &Json) -> bool {
     let endpoints = slice.get("endpoints").and_then(Json::as_array).into_iter().flatten();
     // Kubernetes treats a missing `ready` condition as true.
-    endpoints.into_iter().any(|one| one.pointer("/conditions/ready").and_then(Json::as_bool).unwrap_or(true))
+    endpoints.into_iter().any(|endpoint| endpoint.pointer("/conditions/ready").and_then(Json::as_bool).unwrap_or(true))
 }
 
 #[must_use]
@@ -196,23 +196,26 @@ mod tests {
 
     #[test]
     fn recognizes_prerequisites() {
-        let one = |api: &str, kind: &str, namespace: &str, name: &str| Identity {
+        let identity = |api: &str, kind: &str, namespace: &str, name: &str| Identity {
             kind: GroupKind::of(api, kind),
             namespace: namespace.into(),
             name: name.into(),
         };
-        let widget = one("example.com/v1", "Widget", "shop", "w");
-        let binding = one("rbac.authorization.k8s.io/v1", "RoleBinding", "shop", "b");
-        let pod = one("v1", "Pod", "shop", "p");
-        let definition = |name| one("apiextensions.k8s.io/v1", "CustomResourceDefinition", "", name);
+        let widget = identity("example.com/v1", "Widget", "shop", "w");
+        let binding = identity("rbac.authorization.k8s.io/v1", "RoleBinding", "shop", "b");
+        let pod = identity("v1", "Pod", "shop", "p");
+        let definition = |name| identity("apiextensions.k8s.io/v1", "CustomResourceDefinition", "", name);
         assert!(leans_on(&widget, &definition("widgets.example.com")));
         assert!(!leans_on(&widget, &definition("widgets.example.org")));
-        assert!(leans_on(&widget, &one("v1", "Namespace", "", "shop")));
-        assert!(!leans_on(&widget, &one("v1", "Namespace", "", "other")));
-        assert!(leans_on(&binding, &one("rbac.authorization.k8s.io/v1", "Role", "shop", "r")));
-        assert!(leans_on(&pod, &one("v1", "ServiceAccount", "shop", "a")));
-        assert!(!leans_on(&pod, &one("v1", "ConfigMap", "shop", "c")));
-        assert!(!leans_on(&one("apps/v1", "Deployment", "shop", "d"), &one("v1", "ServiceAccount", "shop", "a")));
+        assert!(leans_on(&widget, &identity("v1", "Namespace", "", "shop")));
+        assert!(!leans_on(&widget, &identity("v1", "Namespace", "", "other")));
+        assert!(leans_on(&binding, &identity("rbac.authorization.k8s.io/v1", "Role", "shop", "r")));
+        assert!(leans_on(&pod, &identity("v1", "ServiceAccount", "shop", "a")));
+        assert!(!leans_on(&pod, &identity("v1", "ConfigMap", "shop", "c")));
+        assert!(!leans_on(
+            &identity("apps/v1", "Deployment", "shop", "d"),
+            &identity("v1", "ServiceAccount", "shop", "a")
+        ));
     }
 
     #[test]
@@ -220,9 +223,9 @@ mod tests {
         let kind = GroupKind::of("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration");
         let service = |name: &str, policy: &str, rules: Json| json!({"clientConfig": {"service": {"namespace": "n", "name": name}}, "failurePolicy": policy, "rules": rules});
         let url = json!({"clientConfig": {"url": "https://example.com"}, "rules": [{}]});
-        let one = |name: &str| service(name, "Fail", json!([{}]));
+        let failing = |name: &str| service(name, "Fail", json!([{}]));
         let harmless = [service("c", "Ignore", json!([{}])), service("d", "Fail", json!([]))];
-        let manifest = json!({"webhooks": [one("b"), url, one("a"), one("b"), harmless[0], harmless[1]]});
+        let manifest = json!({"webhooks": [failing("b"), url, failing("a"), failing("b"), harmless[0], harmless[1]]});
         let all = called_services(&kind, &manifest);
         assert_eq!(all, [("n".to_owned(), "a".to_owned()), ("n".to_owned(), "b".to_owned())]);
         assert!(called_services(&GroupKind::of("v1", "ConfigMap"), &manifest).is_empty());

@@ -191,7 +191,7 @@ pub fn allow<'a>(permit: &Permit, spent: u64, deletions: impl IntoIterator<Item 
             0 => format!(
                 "{count} objects would be deleted, but the assignment's permit allows {left}; nothing was deleted"
             ),
-            _ => format!("{count} more objects would be deleted, but the assignment's permit allows only {left} more"),
+            _ => format!("{count} more objects would be deleted, but the assignment's permit allows {left} more"),
         });
     }
     match protected.iter().next() {
@@ -341,7 +341,7 @@ mod tests {
             assert_eq!(judged(&shared), Verdict::Survey);
             let foreign = vec![case("ConfigMap").identity];
             shared.contents = Some(Contents { foreign, ..Contents::default() });
-            assert!(matches!(judged(&shared), Verdict::Wait(why) if why.contains("ConfigMap shop/x")));
+            assert!(matches!(judged(&shared), Verdict::Wait(reason) if reason.contains("ConfigMap shop/x")));
             shared.contents = Some(Contents::default());
             assert_eq!(judged(&shared), Verdict::Delete { uid: "u".into(), resource_version: "1".into() });
             // The permit is checked before the contents.
@@ -358,7 +358,7 @@ mod tests {
 
         let mut needs_approval = case("ConfigMap");
         needs_approval.wishes.prune = Prune::Confirm;
-        assert!(matches!(judged(&needs_approval), Verdict::Refuse(why) if why.contains("approve")));
+        assert!(matches!(judged(&needs_approval), Verdict::Refuse(reason) if reason.contains("approve")));
         needs_approval.permit.confirmed = true;
         assert!(matches!(judged(&needs_approval), Verdict::Delete { .. }));
 
@@ -373,14 +373,14 @@ mod tests {
         if let Some(live) = &mut disabled.live {
             live.hands_off = true;
         }
-        assert!(matches!(judged(&disabled), Verdict::Wait(why) if why.contains("reconcile")));
+        assert!(matches!(judged(&disabled), Verdict::Wait(reason) if reason.contains("reconcile")));
     }
 
     #[test]
     fn transfers_objects_that_another_bundle_wants() {
         let mut moved = case("ConfigMap");
         moved.others.heir = Some("main/db");
-        assert!(matches!(judged(&moved), Verdict::Wait(why) if why.contains("main/db")));
+        assert!(matches!(judged(&moved), Verdict::Wait(reason) if reason.contains("main/db")));
     }
 
     #[test]
@@ -388,8 +388,8 @@ mod tests {
         let (one, two) = (case("ConfigMap").identity, case("Namespace").identity);
         let permit = Permit { deletions: 1, protected: BTreeSet::new(), ..Permit::default() };
         assert_eq!(allow(&permit, 0, [&one]), Ok(()));
-        assert!(allow(&permit, 0, [&one, &two]).is_err_and(|why| why.starts_with("2 objects")));
-        assert!(allow(&permit, 0, [&two]).is_err_and(|why| why.contains("Namespace")));
+        assert!(allow(&permit, 0, [&one, &two]).is_err_and(|reason| reason.starts_with("2 objects")));
+        assert!(allow(&permit, 0, [&two]).is_err_and(|reason| reason.contains("Namespace")));
     }
 
     #[test]

@@ -66,7 +66,7 @@ impl Check {
             Ok(expression) => expression.holds(object).map_err(|error| format!("{title}: `{field}`: {error}")),
             Err(error) => Err(format!("{title}: `{field}` {error}; upgrade the spoke")),
         };
-        let degraded = self.degraded.as_ref().map_or(Ok(false), |one| evaluate("degraded", one));
+        let degraded = self.degraded.as_ref().map_or(Ok(false), |expression| evaluate("degraded", expression));
         match (degraded, evaluate("healthy", &self.healthy)) {
             (Ok(true), _) => Assessment::degraded(cut(&format!("{title}: `degraded` is true"))),
             (Ok(false), Ok(true)) => Assessment::healthy(),

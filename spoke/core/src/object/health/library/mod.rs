@@ -4,14 +4,14 @@
 //! Messages quote the object's own conditions. The few kinds that need counting have a function in [`custom`]. Rules
 //! apply to a group and kind, regardless of version.
 //!
-//! The tests check the rules against the live objects in `tests/health`, and generate the tables in
+//! The tests check the rules against the sample objects in `tests/health`, and generate the tables in
 //! `docs/reference/health.md`.
 
-mod by_hand;
+mod custom;
+#[cfg(test)]
+mod markdown;
 mod rule;
 mod table;
-#[cfg(test)]
-mod words;
 
 use proto_model::GroupKind;
 

@@ -133,7 +133,7 @@ impl Rule {
         let findings = [
             self.phase.as_ref().and_then(|phase| phase.objection(object)),
             shortcoming(self.good, conditions).map(|found| self.with_more(found, conditions)),
-            self.by_hand.and_then(|assess| judge(object, conditions)),
+            self.by_hand.and_then(|assess| assess(object, conditions)),
             self.parts.as_ref().and_then(|parts| parts.objection(object)),
         ];
         worst(findings.into_iter().flatten())

@@ -1,4 +1,4 @@
-//! Checks the rules against captured objects. `tests/health` has one YAML file per project, in which each document
+//! Checks the rules against sample objects. `tests/health` has one YAML file per project, in which each document
 //! starts with a comment giving the expected health and a description. The `.out` file beside it has the expected
 //! messages.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
@@ -59,7 +59,7 @@ fn expect(path: &Path, found: &str) {
 }
 
 #[test]
-fn captured_objects_have_the_expected_health() {
+fn sample_objects_have_the_expected_health() {
     let mut mismatches = String::new();
     let mut reasons = Vec::new();
     for (path, cases) in cases() {
@@ -97,7 +97,7 @@ fn every_rule_has_an_object_that_is_healthy_and_one_that_is_not() {
         };
         let has_no_status = matches!(row.known, Known::Silent);
         if !has(true) || !(has_no_status || has(false)) {
-            missing.push_str(&format!("{}\n", words::kinds(row)));
+            missing.push_str(&format!("{}\n", markdown::kinds(row)));
         }
     }
     assert!(missing.is_empty(), "no case for\n{missing}");
@@ -160,5 +160,5 @@ fn health_reference_matches_the_rules() {
     let (start, end) = ("<!-- tables: made by the tests of spoke-core -->\n", "<!-- end of tables -->");
     let (before, rest) = text.split_once(start).unwrap();
     let (_, after) = rest.split_once(end).unwrap();
-    expect(&path, &format!("{before}{start}\n{}\n{end}{after}", words::page()));
+    expect(&path, &format!("{before}{start}\n{}\n{end}{after}", markdown::page()));
 }

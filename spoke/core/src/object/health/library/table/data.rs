@@ -1,10 +1,10 @@
 //! Rules for CloudNativePG and Strimzi.
 
-use super::super::by_hand;
+use super::super::custom;
 use super::super::rule::{Bad, Phase, Rest, Rule};
 use super::{ANY, Row, by, good, silent};
 
-const APPLIED: Rule = Rule { by_hand: Some(by_hand::applied), ..Rule::NONE };
+const APPLIED: Rule = Rule { by_hand: Some(custom::applied), ..Rule::NONE };
 
 pub(super) const CLOUD_NATIVE_PG: &[Row] = &[
     by(
@@ -46,7 +46,7 @@ pub(super) const CLOUD_NATIVE_PG: &[Row] = &[
         },
     ),
     silent("postgresql.cnpg.io", &["ScheduledBackup", "ImageCatalog", "ClusterImageCatalog"]),
-    by("postgresql.cnpg.io", &["Pooler"], &Rule { by_hand: Some(by_hand::pooler), ..Rule::NONE }),
+    by("postgresql.cnpg.io", &["Pooler"], &Rule { by_hand: Some(custom::pooler), ..Rule::NONE }),
     by("postgresql.cnpg.io", &["Database", "Publication", "Subscription"], &APPLIED),
     silent("barmancloud.cnpg.io", &["ObjectStore"]),
 ];
@@ -89,5 +89,5 @@ pub(super) const STRIMZI: &[Row] = &[
         ANY,
         &Rule { rest: STRIMZI_REST, bad: STRIMZI_BAD, busy: &["NotReady"], good: &[good("Ready")], ..Rule::NONE },
     ),
-    by("core.strimzi.io", &["StrimziPodSet"], &Rule { by_hand: Some(by_hand::pod_set), ..Rule::NONE }),
+    by("core.strimzi.io", &["StrimziPodSet"], &Rule { by_hand: Some(custom::pod_set), ..Rule::NONE }),
 ];

@@ -1,6 +1,6 @@
 //! Rules for cert-manager, Argo, Flux and Flagger.
 
-use super::super::by_hand;
+use super::super::custom;
 use super::super::rule::{Good, Phase, Rest, Rule};
 use super::{READY, Row, bad, by, good, silent};
 
@@ -48,10 +48,10 @@ const RUN: Rule = Rule {
 };
 
 pub(super) const ARGO: &[Row] = &[
-    by("argoproj.io", &["Rollout"], &Rule { by_hand: Some(by_hand::rollout), ..Rule::NONE }),
+    by("argoproj.io", &["Rollout"], &Rule { by_hand: Some(custom::rollout), ..Rule::NONE }),
     by("argoproj.io", &["AnalysisRun", "Experiment"], &RUN),
     silent("argoproj.io", &["AnalysisTemplate", "ClusterAnalysisTemplate"]),
-    by("argoproj.io", &["Application"], &Rule { by_hand: Some(by_hand::application), ..Rule::NONE }),
+    by("argoproj.io", &["Application"], &Rule { by_hand: Some(custom::application), ..Rule::NONE }),
     by(
         "argoproj.io",
         &["ApplicationSet"],

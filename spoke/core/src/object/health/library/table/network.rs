@@ -1,6 +1,6 @@
 //! Rules for the Gateway API, Knative and Istio.
 
-use super::super::by_hand;
+use super::super::custom;
 use super::super::rule::{Good, Parts, Rule};
 use super::{ANY, READY, Row, bad, by, good, silent};
 
@@ -75,7 +75,7 @@ pub(super) const KNATIVE: &[Row] = &[
 const ISTIO_RULE: Rule = Rule {
     may_stay_silent: true,
     good: &[good("Accepted").if_there(), good("Reconciled").mild().if_there()],
-    by_hand: Some(by_hand::istio),
+    by_hand: Some(custom::istio),
     ..Rule::NONE
 };
 

@@ -1,6 +1,6 @@
 //! Rules for the Operator Lifecycle Manager and OpenShift Routes.
 
-use super::super::by_hand;
+use super::super::custom;
 use super::super::rule::{Parts, Phase, Rule};
 use super::{Row, bad, by, good};
 
@@ -17,7 +17,7 @@ pub(super) const OLM: &[Row] = &[
         &["Subscription"],
         &Rule {
             bad: &[bad("ResolutionFailed"), bad("InstallPlanFailed"), bad("BundleUnpackFailed")],
-            by_hand: Some(by_hand::olm_subscription),
+            by_hand: Some(custom::olm_subscription),
             ..Rule::NONE
         },
     ),

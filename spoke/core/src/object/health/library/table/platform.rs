@@ -1,6 +1,6 @@
 //! Rules for Cluster API, the Prometheus operator, KEDA, External Secrets and Sealed Secrets.
 
-use super::super::by_hand;
+use super::super::custom;
 use super::super::rule::{Phase, Rest, Rule};
 use super::{ANY, READY, Row, bad, by, good, silent};
 
@@ -56,11 +56,11 @@ pub(super) const CLUSTER_API: &[Row] = &[
                 degraded: &["Failed"],
                 why: &["/status/failureMessage", "/status/failureReason"],
             }),
-            by_hand: Some(by_hand::machines),
+            by_hand: Some(custom::machines),
             ..Rule::NONE
         },
     ),
-    by("cluster.x-k8s.io", &["MachineSet"], &Rule { rest: PAUSED, by_hand: Some(by_hand::machines), ..Rule::NONE }),
+    by("cluster.x-k8s.io", &["MachineSet"], &Rule { rest: PAUSED, by_hand: Some(custom::machines), ..Rule::NONE }),
     by(
         "cluster.x-k8s.io",
         &["MachinePool"],
@@ -78,7 +78,7 @@ pub(super) const CLUSTER_API: &[Row] = &[
     by(
         "cluster.x-k8s.io",
         &["MachineHealthCheck"],
-        &Rule { rest: PAUSED, by_hand: Some(by_hand::machine_health_check), ..Rule::NONE },
+        &Rule { rest: PAUSED, by_hand: Some(custom::machine_health_check), ..Rule::NONE },
     ),
     by(
         "cluster.x-k8s.io",
@@ -91,7 +91,7 @@ pub(super) const CLUSTER_API: &[Row] = &[
         &Rule {
             rest: PAUSED,
             good: &[good("Ready").by_severity().if_there(), good("Available").mild().if_there()],
-            by_hand: Some(by_hand::machines),
+            by_hand: Some(custom::machines),
             finishing: &["RollingOut"],
             ..Rule::NONE
         },
@@ -152,7 +152,7 @@ pub(super) const EXTERNAL_SECRETS: &[Row] = &[
     by(
         "external-secrets.io",
         &["ClusterExternalSecret", "ClusterPushSecret"],
-        &Rule { by_hand: Some(by_hand::spread_secret), ..Rule::NONE },
+        &Rule { by_hand: Some(custom::spread_secret), ..Rule::NONE },
     ),
     silent("generators.external-secrets.io", ANY),
 ];

@@ -1,6 +1,6 @@
 //! Rules for Rook, Elastic Cloud on Kubernetes and CSI volume snapshots.
 
-use super::super::by_hand;
+use super::super::custom;
 use super::super::rule::{Phase, Rest, Rule};
 use super::{Row, by, silent};
 
@@ -15,7 +15,7 @@ const CEPH: Rule = Rule {
 };
 
 pub(super) const ROOK: &[Row] = &[
-    by("ceph.rook.io", &["CephCluster"], &Rule { by_hand: Some(by_hand::ceph_cluster), ..CEPH }),
+    by("ceph.rook.io", &["CephCluster"], &Rule { by_hand: Some(custom::ceph_cluster), ..CEPH }),
     by("ceph.rook.io", &["CephBlockPool", "CephFilesystem", "CephObjectStore", "CephObjectStoreUser"], &CEPH),
 ];
 
@@ -30,7 +30,7 @@ pub(super) const ELASTIC: &[Row] = &[
         &Rule {
             // A single-node cluster stays yellow: its replica shards have no second node.
             phase: Some(Phase { healthy: &["green", "yellow"], ..COLOUR }),
-            by_hand: Some(by_hand::elasticsearch),
+            by_hand: Some(custom::elasticsearch),
             ..STACK
         },
     ),
@@ -44,7 +44,7 @@ pub(super) const SNAPSHOTS: &[Row] = &[
     by(
         "snapshot.storage.k8s.io",
         &["VolumeSnapshot", "VolumeSnapshotContent"],
-        &Rule { by_hand: Some(by_hand::volume_snapshot), ..Rule::NONE },
+        &Rule { by_hand: Some(custom::volume_snapshot), ..Rule::NONE },
     ),
     silent("snapshot.storage.k8s.io", &["VolumeSnapshotClass"]),
 ];
