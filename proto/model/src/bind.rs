@@ -1,9 +1,9 @@
 //! Substitutes (binds) variables into objects. The spoke binds after parsing, so a value can never become syntax.
 //! The hub validates bundles with this same code.
 //!
-//! `${name}` produces text. `${name|int}`, `${name|bool}` and `${name|json}` produce that type and must be the whole scalar.
-//! Only the names that the bundle lists are bound; listing `cluster` enables `cluster.name` and `cluster.labels.x`.
-//! Every other `${…}` is left unchanged, byte for byte. Substituted text is not scanned again.
+//! `${name}` produces text. `${name|int}`, `${name|bool}` and `${name|json}` produce that type and must be the whole
+//! scalar. Only the names that the bundle lists are bound; listing `cluster` enables `cluster.name` and
+//! `cluster.labels.x`. Every other `${…}` is left unchanged, byte for byte. Substituted text is not scanned again.
 //!
 //! With Flux's syntax, `${name:=default}` gives the default for an empty or unlisted name, and `$${` gives `${`.
 //!

@@ -1,8 +1,9 @@
 //! Finds leftover fields: fields of the live object that the manifest does not set and that conflict with one that it
 //! does set, so that a valid manifest is rejected.
 //!
-//! Server-side apply keeps fields that Drover does not own, such as a port that a user renumbered or the default `rollingUpdate`.
-//! The API server's validation message says where the conflict is, and only fields at that location are removed.
+//! Server-side apply keeps fields that Drover does not own, such as a port that a user renumbered or the default
+//! `rollingUpdate`. The API server's validation message says where the conflict is, and only fields at that location
+//! are removed.
 
 use serde_json::Value as Json;
 
