@@ -1,6 +1,6 @@
-//! Networks: the Gateway API, Knative, Istio.
+//! Rules for the Gateway API, Knative and Istio.
 
-use super::super::by_hand;
+use super::super::custom;
 use super::super::rule::{Good, Parts, Rule};
 use super::{ANY, READY, Row, bad, by, good, silent};
 
@@ -71,11 +71,11 @@ pub(super) const KNATIVE: &[Row] = &[
     by("operator.knative.dev", ANY, &READY),
 ];
 
-/// Istio writes a status only where it was told to, and Healthy is what nobody complains about.
+/// Istio writes a status only if configured to, so an object is Healthy unless its status reports a problem.
 const ISTIO_RULE: Rule = Rule {
     may_stay_silent: true,
     good: &[good("Accepted").if_there(), good("Reconciled").mild().if_there()],
-    by_hand: Some(by_hand::istio),
+    by_hand: Some(custom::istio),
     ..Rule::NONE
 };
 

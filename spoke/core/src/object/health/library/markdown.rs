@@ -1,0 +1,222 @@
+//! Generates the Markdown tables of the health reference from the rules.
+
+use super::rule::{Bad, Good, Phase, Rest, Rule, WhenFalse};
+use super::table::{LIBRARY, Row};
+use super::{Known, table};
+
+/// Rows for built-in kinds: the kinds, and when they are Healthy, Degraded and paused.
+const BUILT_IN: &[[&str; 4]] = &[
+    [
+        "Deployment.apps",
+        "all replicas are updated, available and ready, and no old replicas remain",
+        "condition Progressing has reason ProgressDeadlineExceeded",
+        "`spec.paused`, zero replicas",
+    ],
+    [
+        "StatefulSet.apps",
+        "all replicas are ready, and those from `partition` on are updated; OnDelete does not require updates",
+        "",
+        "zero replicas",
+    ],
+    [
+        "DaemonSet.apps",
+        "its pods are updated and ready on every eligible node; OnDelete does not require updates",
+        "",
+        "",
+    ],
+    ["ReplicaSet.apps, ReplicationController", "all replicas are available and ready", "", "zero replicas"],
+    [
+        "Pod",
+        "phase Succeeded, or condition Ready is True",
+        "phase Failed, or a container is waiting with CrashLoopBackOff, ImagePullBackOff, ErrImagePull, InvalidImageName, CreateContainerConfigError or CreateContainerError",
+        "",
+    ],
+    ["Pod (hook)", "phase Succeeded", "phase Failed", ""],
+    ["Job.batch", "condition Complete is True", "condition Failed is True", "`spec.suspend`"],
+    ["PersistentVolumeClaim", "phase Bound, or its storage class waits for the first consumer", "phase Lost", ""],
+    ["PersistentVolume", "any other phase", "phase Failed", ""],
+    ["Service", "immediately; type LoadBalancer needs an address", "", ""],
+    [
+        "CustomResourceDefinition.apiextensions.k8s.io",
+        "condition Established is True",
+        "condition NamesAccepted is False, or Established is False with a reason other than Installing",
+        "",
+    ],
+    ["APIService.apiregistration.k8s.io", "condition Available is True", "", ""],
+    ["PodDisruptionBudget.policy", "its status is set", "condition DisruptionAllowed has reason SyncFailed", ""],
+    [
+        "HorizontalPodAutoscaler.autoscaling",
+        "otherwise",
+        "condition AbleToScale is False (`autoscaling/v1` has it in an annotation)",
+        "",
+    ],
+    [
+        "ConfigMap, Secret, ServiceAccount, Namespace, Ingress, NetworkPolicy, CronJob, and built-in roles, classes and webhooks",
+        "immediately",
+        "",
+        "",
+    ],
+];
+
+/// Describes a kind's custom function: when it is Healthy, Degraded and paused.
+fn by_hand(kind: &str) -> [&'static str; 3] {
+    match kind {
+        "Rollout" => [
+            "all replicas are updated and available, a canary has no old replicas, and the newest revision \
+                 is stable",
+            "condition InvalidSpec is True, condition Progressing has reason RolloutAborted or ProgressDeadlineExceeded, or phase is Degraded",
+            "`spec.paused`, or it is at a pause step",
+        ],
+        "Application" => [
+            "`health` is Healthy",
+            "`health` is Degraded, or not Healthy with a condition whose name ends in Error",
+            "`health` is Suspended",
+        ],
+        "MachineDeployment" | "MachineSet" | "KubeadmControlPlane" => [
+            "all machines exist and are up to date and ready, and none is pending deletion",
+            "`failureMessage` or `failureReason` is set",
+            "",
+        ],
+        "MachineHealthCheck" => ["all its machines are healthy", "some are not", ""],
+        "ClusterExternalSecret" => {
+            ["condition Ready is True", "the last Ready, PartiallyReady or NotReady condition reports a failure", ""]
+        }
+        "Subscription" => [
+            "`state` is AtLatestKnown and no install plan is pending",
+            "`state` is UpgradeFailed; CatalogSourcesUnhealthy or InstallPlanMissing is True during an install or upgrade",
+            "it is installed and an upgrade awaits manual approval",
+        ],
+        "CephCluster" => ["HEALTH_WARN is accepted", "`ceph.health` is HEALTH_ERR", ""],
+        "Elasticsearch" => ["`phase` is Ready", "`phase` is Invalid, Stalled", ""],
+        "VolumeSnapshot" => ["`readyToUse` is true", "it is not ready and has an `error`", ""],
+        "Pooler" => ["all instances exist", "", ""],
+        "Database" => ["`applied` is true", "`applied` is false", ""],
+        "StrimziPodSet" => ["all pods are current and ready", "", ""],
+        _ => ["", "a validation message has level Error", ""],
+    }
+}
+
+pub(super) fn page() -> String {
+    let mut page = String::from("### Kubernetes\n\n");
+    page.push_str(HEAD);
+    for row in BUILT_IN {
+        line(&mut page, &row.map(ToOwned::to_owned));
+    }
+    for family in LIBRARY {
+        page.push_str(&format!("\n### {}\n\n{HEAD}", family.name));
+        family.rows.iter().for_each(|row| line(&mut page, &cells(row)));
+    }
+    page
+}
+
+const HEAD: &str = "| kinds | Healthy when | Degraded when | paused, so Healthy |\n|---|---|---|---|\n";
+
+fn line(page: &mut String, cells: &[String; 4]) {
+    page.push_str(&format!("| {} |\n", cells.join(" | ")).replace("|  |", "| |").replace("|  |", "| |"));
+}
+
+pub(super) fn kinds(row: &Row) -> String {
+    if row.kinds == table::ANY {
+        return format!("every kind of {}", row.group);
+    }
+    row.kinds.iter().map(|kind| format!("{kind}.{}", row.group)).collect::<Vec<_>>().join(", ")
+}
+
+fn cells(row: &Row) -> [String; 4] {
+    let Known::By(rule) = row.known else {
+        return [kinds(row), "immediately (it has no status)".into(), String::new(), String::new()];
+    };
+    let custom = rule.by_hand.map(|_| by_hand(row.kinds.first().copied().unwrap_or_default())).unwrap_or_default();
+    [kinds(row), joined(healthy(rule), custom[0]), joined(degraded(rule), custom[1]), joined(rest(rule), custom[2])]
+}
+
+fn joined(mut parts: Vec<String>, custom: &str) -> String {
+    parts.extend((!custom.is_empty()).then(|| custom.to_owned()));
+    parts.join("; ")
+}
+
+fn healthy(rule: &Rule) -> Vec<String> {
+    let mut clauses = Vec::new();
+    if let Some(phase) = &rule.phase {
+        clauses.push(words_of(phase, phase.healthy));
+    }
+    let (mandatory, optional): (Vec<&Good>, Vec<&Good>) = rule.good.iter().partition(|condition| condition.is_needed);
+    clauses.extend(mandatory.iter().map(|condition| format!("condition {} is True", condition.name)));
+    if !optional.is_empty() {
+        let names: Vec<&str> = optional.iter().map(|condition| condition.name).collect();
+        clauses.push(format!(
+            "{}, if present, {} True",
+            names.join(", "),
+            if optional.len() == 1 { "is" } else { "are" }
+        ));
+    }
+    let progressing: Vec<&str> = rule.busy.iter().chain(rule.finishing).copied().collect();
+    if !progressing.is_empty() {
+        let none = if progressing.len() == 1 {
+            format!("{} is not", progressing[0])
+        } else {
+            format!("none of {} is", progressing.join(", "))
+        };
+        clauses.push(format!("{none} True"));
+    }
+    if let Some(parts) = &rule.parts {
+        let names: Vec<&str> = parts.good.iter().map(|condition| condition.name).collect();
+        if parts.is_needed {
+            clauses.push(format!("it has {}", one(parts.called)));
+        }
+        clauses.push(format!("for each {}, {}, if present, are True", parts.called, names.join(", ")));
+    }
+    if rule.may_stay_silent {
+        clauses.push(if clauses.is_empty() { "immediately".into() } else { "immediately if it has no status".into() });
+    }
+    clauses
+}
+
+/// Prefixes a noun with its indefinite article.
+fn one(noun: &str) -> String {
+    format!("{} {noun}", if noun.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" })
+}
+
+fn degraded(rule: &Rule) -> Vec<String> {
+    let mut clauses: Vec<String> = rule.bad.iter().map(bad).collect();
+    clauses.extend(rule.phase.as_ref().map(|phase| words_of(phase, phase.degraded)));
+    clauses.extend(rule.good.iter().filter_map(|condition| when_false(condition, "")));
+    if let Some(parts) = &rule.parts {
+        let prefix = format!("for {}, ", one(parts.called));
+        clauses.extend(parts.bad.iter().map(|failure| format!("{prefix}{}", bad(failure))));
+        clauses.extend(parts.good.iter().filter_map(|condition| when_false(condition, &prefix)));
+    }
+    clauses
+}
+
+fn bad(bad: &Bad) -> String {
+    let unless =
+        if bad.unless.is_empty() { String::new() } else { format!(" (except with reason {})", bad.unless.join(", ")) };
+    format!("{} is True{unless}", bad.name)
+}
+
+fn when_false(condition: &Good, prefix: &str) -> Option<String> {
+    let reasons = condition.unless.join(", ");
+    Some(match (condition.when_false, condition.unless.is_empty()) {
+        (WhenFalse::Degraded, true) => format!("{prefix}{} is False", condition.name),
+        (WhenFalse::Degraded, false) => format!("{prefix}{} is False (except with reason {reasons})", condition.name),
+        (WhenFalse::Progressing, true) => return None,
+        (WhenFalse::Progressing, false) => format!("{prefix}{} is False with reason {reasons}", condition.name),
+        (WhenFalse::AsSevere, _) => format!("{prefix}{} is False with severity Error", condition.name),
+    })
+}
+
+fn words_of(phase: &Phase, values: &[&str]) -> String {
+    format!("`{}` is {}", phase.called(), values.join(", "))
+}
+
+fn rest(rule: &Rule) -> Vec<String> {
+    let describe = |rest: &Rest| match rest {
+        Rest::Flag(pointer) => format!("`{}`", pointer.trim_start_matches('/').replace('/', ".")),
+        Rest::Is(pointer, value) => format!("`{}: {value}`", pointer.trim_start_matches('/').replace('/', ".")),
+        Rest::Annotation(name, "") => format!("annotation `{name}`"),
+        Rest::Annotation(name, value) => format!("annotation `{name}: {value}`"),
+        Rest::Condition(name) => format!("condition {name} is True"),
+    };
+    rule.rest.iter().map(describe).collect()
+}
