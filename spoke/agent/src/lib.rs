@@ -6,23 +6,12 @@
 //! effects. Neither decides anything about the cluster; what the loop holds without a hub goes on.
 //! Beside them, the *door* ([`door`]) hands on what people at the cluster ask.
 
-mod channel;
-mod clock;
-mod dir;
-pub mod door;
-mod enrol;
-mod enrolment;
-mod intake;
-mod journal;
-mod lease;
-mod link;
-mod outbox;
-mod pace;
-mod run;
-mod session;
-mod tls;
-pub mod verdict;
-mod voice;
+mod hub;
+mod identity;
+mod runtime;
+pub mod admin;
+mod action_log;
+pub mod health;
 
-pub use dir::DirError;
-pub use run::{Config, RunError, run};
+pub use identity::state_dir::DirError;
+pub use runtime::event_loop::{Config, RunError, run};

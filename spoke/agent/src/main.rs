@@ -1,10 +1,7 @@
 //! `drover-spoke`: keeps one cluster as its hub says, and goes on without the hub.
 
-mod args;
-mod health;
-mod heap;
-mod look;
-mod show;
+mod cli;
+mod memory_trim;
 
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -20,7 +17,7 @@ use spoke_memory::Memory;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
-use args::{Args, Command, LogFormat, RunArgs};
+use cli::args::{Args, Command, LogFormat, RunArgs};
 
 /// Folder in the spoke's directory for what of the ledger has no room in the cluster.
 const PACKS: &str = "packs";
@@ -55,12 +52,12 @@ fn main() -> ExitCode {
 /// Does what was asked instead of running.
 fn carry_out(command: Command) -> anyhow::Result<()> {
     match command {
-        Command::Health(args) => health::show(&args),
-        Command::Status(args) => look::status(&args),
-        Command::Explain(args) => look::explain(&args),
-        Command::Inventory(args) => look::inventory(&args),
-        Command::Suspend(args) => look::suspend(args),
-        Command::Resume(args) => look::resume(&args),
+        Command::Health(args) => cli::health::show(&args),
+        Command::Status(args) => cli::status::status(&args),
+        Command::Explain(args) => cli::status::explain(&args),
+        Command::Inventory(args) => cli::status::inventory(&args),
+        Command::Suspend(args) => cli::status::suspend(args),
+        Command::Resume(args) => cli::status::resume(&args),
     }
 }
 
@@ -87,7 +84,7 @@ fn start(args: RunArgs) -> anyhow::Result<()> {
     runtime.block_on(async {
         tokio::select! {
             result = Box::pin(run(args)) => result,
-            () = heap::tidy() => Ok(()),
+            () = memory_trim::tidy() => Ok(()),
         }
     })
 }
@@ -105,7 +102,7 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
     };
     let config =
         Config { ask: args.ask.into(), lease_secs: args.lease_secs, ..Config::new(args.dir, args.cluster, token) };
-    Ok(spoke_agent::run(config, cluster, stop).await?)
+    Ok(spoke_agent::runtime::event_loop(config, cluster, stop).await?)
 }
 
 async fn cluster(args: &RunArgs) -> anyhow::Result<Arc<dyn Cluster>> {

@@ -22,7 +22,7 @@ use proto_model::delta::{BodyPart, Delta, ToHub, ToSpoke, VariantPart};
 use proto_model::{Fence, GroupKind, Identity, Object, Permit, Settings, Sync, Variables, Variant};
 use proto_wire::compress::compress;
 use serde_json::{Value as Json, json};
-use spoke_agent::door::{self, DoorError};
+use spoke_agent::admin::{self, DoorError};
 use spoke_core::port::{Cluster, Op, Outcome, STATUS_NAME, SYSTEM_NAMESPACE};
 use spoke_core::status::local::{Ask, Status, Suspended, Told};
 use spoke_memory::Memory;
@@ -64,7 +64,7 @@ async fn assign(session: &Session) {
 
 async fn ask(dir: &Path, ask: Ask) -> Result<Told, DoorError> {
     let dir: PathBuf = dir.to_owned();
-    tokio::task::spawn_blocking(move || door::ask(&dir, ask)).await.unwrap()
+    tokio::task::spawn_blocking(move || admin::ask(&dir, ask)).await.unwrap()
 }
 
 async fn status(dir: &Path) -> Status {

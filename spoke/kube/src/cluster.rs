@@ -18,7 +18,7 @@ use crate::discovery::Discovery;
 use crate::failure::{Chain, Subject, plain};
 use crate::lease::Lease;
 use crate::secrets::Secrets;
-use crate::voice::Voice;
+use crate::recorder::Voice;
 use crate::watch::Watches;
 
 /// What this program calls itself.

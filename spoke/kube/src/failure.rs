@@ -4,7 +4,7 @@ use proto_model::limits;
 use serde_json::Value as Json;
 use spoke_core::port::{Failure, Reason};
 
-use crate::text;
+use crate::redact;
 
 /// What a request is about, for messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl Error {
         match self {
             Self::Refused(refusal) => failure(subject, &refusal),
             Self::Failed(mut failure) => {
-                failure.message = text::cut(format!("{}: {}", subject.shown(), failure.message));
+                failure.message = redact::cut(format!("{}: {}", subject.shown(), failure.message));
                 failure
             }
         }
@@ -113,7 +113,7 @@ pub(crate) fn failure(subject: &Subject, refusal: &Refusal) -> Failure {
     let secs = refusal.retry_after_secs.or(secs.filter(|secs| *secs > 0));
     Failure {
         reason,
-        message: text::cut(format!("{}: {}", subject.shown(), text::in_one_line(&said(subject, refusal)))),
+        message: redact::cut(format!("{}: {}", subject.shown(), redact::in_one_line(&said(subject, refusal)))),
         retry_after_millis: secs.map(|secs| secs.saturating_mul(1000).min(limits::RETRY_AFTER_MILLIS_MAX)),
     }
 }
@@ -158,7 +158,7 @@ fn said(subject: &Subject, refusal: &Refusal) -> String {
         .filter_map(|cause| {
             let field = cause["field"].as_str().filter(|field| !field.is_empty())?;
             let message = cause["message"].as_str().unwrap_or_default();
-            let message = text::without_value(message);
+            let message = redact::without_value(message);
             // Keys of a Secret's data are no secret, details of its values may be.
             let shown = if secret { message.split(": ").next().unwrap_or_default() } else { &message };
             Some(format!("{field}: {shown}"))
@@ -170,7 +170,7 @@ fn said(subject: &Subject, refusal: &Refusal) -> String {
     // This one names a field, and its value only after what is cut off.
     let typed = refusal.message().starts_with("failed to create typed patch object");
     // Whoever looks for it needs its name. What it says may quote the object.
-    if secret && let Some(webhook) = text::webhook(refusal.message()) {
+    if secret && let Some(webhook) = redact::webhook(refusal.message()) {
         return webhook;
     }
     // Without the place in the value, which this would end with.
@@ -180,7 +180,7 @@ fn said(subject: &Subject, refusal: &Refusal) -> String {
     if secret && !typed && matches!(refusal.code, 400 | 422 | 500) {
         return format!("refused with status {}", refusal.code);
     }
-    match text::without_excerpt(refusal.message()) {
+    match redact::without_excerpt(refusal.message()) {
         "" => format!("answered with status {}", refusal.code),
         message => message.to_owned(),
     }
@@ -197,7 +197,7 @@ pub(crate) fn unreachable(why: &dyn std::fmt::Display) -> Error {
 
 /// A failure of our own making.
 pub(crate) fn plain(reason: Reason, message: impl Into<String>) -> Failure {
-    Failure { reason, message: text::cut(message.into()), retry_after_millis: None }
+    Failure { reason, message: redact::cut(message.into()), retry_after_millis: None }
 }
 
 /// Maps an error of kube's client.

@@ -5,7 +5,7 @@
 //! Watches alone go through kube's watcher.
 
 mod api;
-mod aside;
+mod ledger_spill;
 mod client;
 mod cluster;
 mod contents;
@@ -15,8 +15,8 @@ mod lease;
 mod ledger;
 mod objects;
 mod secrets;
-mod text;
-mod voice;
+mod redact;
+mod recorder;
 mod volume;
 mod watch;
 

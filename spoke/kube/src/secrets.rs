@@ -11,7 +11,7 @@ use spoke_core::ledger::ROOT_KEY;
 use spoke_core::port::{Failure, Reason, SYSTEM_NAMESPACE, Write};
 
 use crate::api::{APPLY, Call, JSON, escaped};
-use crate::aside::{Aside, Follows, is_kept_out};
+use crate::ledger_spill::{Aside, Follows, is_kept_out};
 use crate::cluster::{Inner, delete_options};
 use crate::failure::{Subject, plain};
 use crate::ledger::{LABEL, Place, Seen, Stored, Unpacked, compress, files, index_name, is_pack, name, pack, unpack};

@@ -6,7 +6,7 @@ use spoke_core::port::{Failure, Kind, Live, Reason};
 
 use crate::fault::Verb;
 use crate::fields::{Elem, Fields};
-use crate::managed::{Editor, Managers};
+use crate::managed_fields::{Editor, Managers};
 use crate::merge::{compare, fields_of, merge, prune};
 use crate::resolve::Resolved;
 use crate::state::{State, Stored, fail, is_deleting, live, time};

@@ -8,7 +8,7 @@ use serde_json::{Map, Value as Json};
 use spoke_core::port::{Failure, Kind, Outcome, Reason};
 
 use crate::fault::Verb;
-use crate::managed::Editor;
+use crate::managed_fields::Editor;
 use crate::state::{State, fail};
 
 /// What a patch is about, and what must hold before it is done.

@@ -7,7 +7,7 @@ use proto_model::{GroupKind, Identity};
 use serde_json::Value as Json;
 use spoke_core::port::{Failure, Kind, Reason};
 
-use crate::custom;
+use crate::crd;
 use crate::kinds::{self, Builtin};
 use crate::schema::Schema;
 use crate::state::{State, fail};
@@ -122,7 +122,7 @@ impl Resolved {
     pub(crate) fn check_types(&self, manifest: &Json) -> Result<(), String> {
         match &self.body {
             Body::Builtin(builtin) => validate::types(builtin, manifest),
-            Body::Custom(schema) => custom::undeclared(schema, manifest, ""),
+            Body::Custom(schema) => crd::undeclared(schema, manifest, ""),
         }
     }
 
@@ -130,7 +130,7 @@ impl Resolved {
     pub(crate) fn fill(&self, object: &mut Json, rank: u64) {
         match &self.body {
             Body::Builtin(builtin) => crate::defaults::fill(builtin.kind, object, rank),
-            Body::Custom(schema) => custom::shape(schema, object),
+            Body::Custom(schema) => crd::shape(schema, object),
         }
     }
 
@@ -138,7 +138,7 @@ impl Resolved {
     pub(crate) fn check(&self, old: Option<&Json>, new: &Json) -> Result<(), String> {
         validate::object(&self.kind.kind, new)?;
         if let Body::Custom(schema) = &self.body {
-            custom::check(schema, new, "")?;
+            crd::check(schema, new, "")?;
         }
         old.map_or(Ok(()), |old| validate::update(&self.kind.kind, old, new))
     }

@@ -7,7 +7,7 @@ use proto_model::{GroupKind, Identity};
 use serde_json::{Value as Json, json};
 use spoke_core::port::{Failure, Kind, Live, OWNER_LABEL, Op, Outcome, Reason};
 
-use crate::custom::Custom;
+use crate::crd::Custom;
 use crate::fault::{Fault, Verb};
 use crate::patch::Patched;
 use crate::resolve::{Resolved, namespace_identity};

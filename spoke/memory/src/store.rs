@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proto_model::{Digest, GroupKind, Identity};
 use serde_json::{Value as Json, json};
 
-use crate::custom::Custom;
+use crate::crd::Custom;
 use crate::resolve::namespace_identity;
 use crate::state::{State, Stored, is_deleting, stored, time};
 

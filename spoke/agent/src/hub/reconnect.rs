@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto_model::limits;
 
-use crate::enrolment::is_same;
+use crate::identity::store::is_same;
 
 /// Waits between tries to reach the hub: full jitter under a limit that doubles.
 #[derive(Debug, Default)]

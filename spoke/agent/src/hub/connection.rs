@@ -11,13 +11,13 @@ use tokio::sync::{mpsc, watch};
 use tonic::Code;
 use tracing::{debug, info, warn};
 
-use crate::channel::{self, chain, is_expired};
-use crate::enrol::{self, EnrolError};
-use crate::enrolment::{Identity, Validity};
-use crate::outbox::Outbox;
-use crate::pace::{Addresses, Backoff};
-use crate::session::{End, Stream};
-use crate::tls;
+use crate::hub::channel::{self, chain, is_expired};
+use crate::identity::enroll::{self, EnrolError};
+use crate::identity::store::{Identity, Validity};
+use crate::hub::outbox::Outbox;
+use crate::hub::reconnect::{Addresses, Backoff};
+use crate::hub::stream::{End, Stream};
+use crate::hub::tls;
 
 /// What the link tells the loop.
 #[derive(Debug)]
@@ -151,7 +151,7 @@ impl Link {
         let wants_to_join = self.identity.enrolment().is_none() || self.must_join;
         if let Some(token) = self.token.as_ref().filter(|_| wants_to_join) {
             self.must_join = false;
-            enrol::join(&mut self.identity, token, address).await?;
+            enroll::join(&mut self.identity, token, address).await?;
             self.tls = None;
             info!(address, "joined the hub");
             return Ok(());
@@ -162,7 +162,7 @@ impl Link {
             newest.and_then(|chain| Validity::of(chain)).is_none_or(|validity| validity.has_ended(SystemTime::now()));
         if ended || self.must_renew {
             self.must_renew = false;
-            if let Err(error) = enrol::renew(&mut self.identity, address).await {
+            if let Err(error) = enroll::renew(&mut self.identity, address).await {
                 self.must_join = self.has_another_token();
                 return Err(error.into());
             }

@@ -7,10 +7,10 @@ use proto_wire::enroll::{JoinRequest, JoinResponse, RenewRequest};
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::channel::{chain, connect};
-use crate::dir::DirError;
-use crate::enrolment::{Enrolment, Identity, Validity, certificates};
-use crate::tls;
+use crate::hub::channel::{chain, connect};
+use crate::identity::state_dir::DirError;
+use crate::identity::store::{Enrolment, Identity, Validity, certificates};
+use crate::hub::tls;
 
 /// Why joining or renewing failed.
 #[derive(Debug, thiserror::Error)]

@@ -10,7 +10,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde::{Deserialize, Serialize};
 
-use crate::dir::{Dir, DirError};
+use crate::identity::state_dir::{Dir, DirError};
 
 const KEY_FILE: &str = "key.pem";
 const ENROLMENT_FILE: &str = "enrolment.json";

@@ -2,16 +2,17 @@
 
 use anyhow::{Context as _, bail};
 use serde::Serialize;
-use spoke_agent::door;
+use spoke_agent::admin;
 use spoke_core::status::local::{Ask, Told};
 
-use crate::args::{BundleArgs, LookArgs, Output, SuspendArgs};
-use crate::{show, write};
+use crate::cli::args::{BundleArgs, LookArgs, Output, SuspendArgs};
+use crate::cli::output;
+use crate::write;
 
 /// Prints how the cluster stands.
 pub(crate) fn status(args: &LookArgs) -> anyhow::Result<()> {
     match ask(args, Ask::Status)? {
-        Told::Status(status) => print(args, &*status, show::status),
+        Told::Status(status) => print(args, &*status, output::status),
         _ => another(),
     }
 }
@@ -19,7 +20,7 @@ pub(crate) fn status(args: &LookArgs) -> anyhow::Result<()> {
 /// Prints what is not as it should be, or all of one bundle.
 pub(crate) fn explain(args: &BundleArgs) -> anyhow::Result<()> {
     match ask(&args.look, Ask::Explain { bundle: args.bundle.clone() })? {
-        Told::Explained(bundles) => print(&args.look, &bundles, |bundles| show::explained(bundles)),
+        Told::Explained(bundles) => print(&args.look, &bundles, |bundles| output::explained(bundles)),
         _ => another(),
     }
 }
@@ -27,7 +28,7 @@ pub(crate) fn explain(args: &BundleArgs) -> anyhow::Result<()> {
 /// Prints what bundles own.
 pub(crate) fn inventory(args: &BundleArgs) -> anyhow::Result<()> {
     match ask(&args.look, Ask::Inventory { bundle: args.bundle.clone() })? {
-        Told::Inventory(bundles) => print(&args.look, &bundles, |bundles| show::inventory(bundles)),
+        Told::Inventory(bundles) => print(&args.look, &bundles, |bundles| output::inventory(bundles)),
         _ => another(),
     }
 }
@@ -45,13 +46,13 @@ pub(crate) fn resume(args: &BundleArgs) -> anyhow::Result<()> {
 
 fn suspended(args: &LookArgs, order: Ask) -> anyhow::Result<()> {
     match ask(args, order)? {
-        Told::Suspended(all) => print(args, &all, |all| show::suspended(all)),
+        Told::Suspended(all) => print(args, &all, |all| output::suspended(all)),
         _ => another(),
     }
 }
 
 fn ask(args: &LookArgs, ask: Ask) -> anyhow::Result<Told> {
-    Ok(door::ask(&args.dir, ask)?)
+    Ok(admin::ask(&args.dir, ask)?)
 }
 
 fn another() -> anyhow::Result<()> {

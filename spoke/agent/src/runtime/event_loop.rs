@@ -17,17 +17,17 @@ use tokio::task::{AbortHandle, JoinError, JoinSet};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
-use crate::clock::Clock;
-use crate::dir::{Dir, DirError};
-use crate::door::{Asked, Door};
-use crate::enrolment::Identity;
-use crate::intake::Intake;
-use crate::journal;
-use crate::lease::Lease;
-use crate::link::{Link, LinkEvent};
-use crate::outbox::Outbox;
-use crate::pace::Backoff;
-use crate::voice::Voice;
+use crate::runtime::clock::Clock;
+use crate::identity::state_dir::{Dir, DirError};
+use crate::admin::{Asked, Door};
+use crate::identity::store::Identity;
+use crate::runtime::watch_queue::Intake;
+use crate::action_log;
+use crate::runtime::lease::Lease;
+use crate::hub::connection::{Link, LinkEvent};
+use crate::hub::outbox::Outbox;
+use crate::hub::reconnect::Backoff;
+use crate::runtime::recorder::Voice;
 
 /// What a spoke needs to run.
 #[derive(Clone, Debug)]
@@ -381,7 +381,7 @@ impl Spoke {
     }
 
     fn carry_out(&mut self, effect: Effect) -> Result<(), RunError> {
-        journal::write(&effect);
+        action_log::write(&effect);
         let cluster = Arc::clone(&self.cluster);
         match effect {
             Effect::Load { id } => {

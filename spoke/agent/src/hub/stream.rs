@@ -15,10 +15,10 @@ use tonic::codec::Streaming;
 use tonic::transport::Channel;
 use tracing::info;
 
-use crate::channel::chain;
-use crate::enrolment::{Identity, Validity};
-use crate::link::{Failed, LinkEvent};
-use crate::outbox::{Outbox, Outgoing};
+use crate::hub::channel::chain;
+use crate::identity::store::{Identity, Validity};
+use crate::hub::connection::{Failed, LinkEvent};
+use crate::hub::outbox::{Outbox, Outgoing};
 
 /// How a stream ended that stood for a while.
 #[derive(Debug)]
