@@ -1,20 +1,19 @@
-//! What a spoke writes into its log of what it does, for whoever wants to know it afterwards: what it holds from now on,
-//! and each object that it deletes.
+//! Logs an audit trail of the spoke's actions: each generation that it accepts and each object that it deletes.
 
 use proto_model::delta::ToHub;
 use spoke_core::Effect;
 use spoke_core::port::Op;
 use tracing::info;
 
-/// Writes down an effect that is about to be carried out, where it is one of these.
+/// Logs an effect that is about to be executed, if it is an acknowledgement or a deletion.
 pub(crate) fn write(effect: &Effect) {
     match effect {
-        Effect::Send(ToHub::Ack { generation, root }) => info!(generation, %root, "holds what the hub assigned"),
+        Effect::Send(ToHub::Ack { generation, root }) => info!(generation, %root, "accepted assignments from the hub"),
         Effect::Execute { op, .. } => {
-            // Whoever it is made as.
+            // Impersonated deletions are logged too.
             let op = if let Op::As(_, op) = op { op } else { op };
             if let Op::Delete { identity, uid, .. } = op {
-                info!(object = %identity, uid, "deletes an object");
+                info!(object = %identity, uid, "deleting object");
             }
         }
         _ => {}

@@ -1,17 +1,18 @@
-//! The shell of a spoke: joins a hub, keeps a stream to it, and drives the state machine of
-//! `spoke_core` over a cluster.
+//! The spoke's runtime: joins a hub, keeps a stream to it, and runs the `spoke_core` state machine (the agent) against a
+//! cluster.
 //!
-//! Two tasks for each spoke. The *link* ([`link`]) joins, connects, renews and reconnects, and
-//! hands what the hub says to the *loop* ([`run`]), which steps the machine and carries out its
-//! effects. Neither decides anything about the cluster; what the loop holds without a hub goes on.
-//! Beside them, the *door* ([`door`]) hands on what people at the cluster ask.
+//! Each spoke has three long-running tasks. The event loop (`runtime`) feeds events to the agent and executes its
+//! effects. The reconnect task (`hub`) joins, connects and renews certificates. The [`admin`] socket accepts requests
+//! from operators in the cluster. All decisions about the cluster are made in `spoke_core`, and reconciliation
+//! continues while the hub is unreachable.
 
+mod action_log;
+pub mod admin;
+mod backoff;
 mod hub;
 mod identity;
 mod runtime;
-pub mod admin;
-mod action_log;
-pub mod health;
 
 pub use identity::state_dir::DirError;
-pub use runtime::event_loop::{Config, RunError, run};
+pub use runtime::event_loop::RunError;
+pub use runtime::{Config, run};

@@ -1,4 +1,5 @@
-//! `drover-spoke`: keeps one cluster as its hub says, and goes on without the hub.
+//! The `drover-spoke` binary: reconciles one cluster with its hub's assignments, and keeps doing so while the hub is
+//! unreachable.
 
 mod cli;
 mod memory_trim;
@@ -17,15 +18,15 @@ use spoke_memory::Memory;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
-use cli::args::{Args, Command, LogFormat, RunArgs};
+use cli::args::{Args, LogFormat, RunArgs};
 
-/// Folder in the spoke's directory for what of the ledger has no room in the cluster.
+/// Folder in the state directory for ledger data that cannot be stored in the cluster.
 const PACKS: &str = "packs";
 
 fn main() -> ExitCode {
     let args = Args::parse();
     let result = match (args.command, args.run) {
-        (Some(command), _) => carry_out(command),
+        (Some(command), _) => cli::run(command),
         (None, Some(run)) => {
             log_to_stderr(run.log);
             match start(run) {
@@ -37,38 +38,20 @@ fn main() -> ExitCode {
             }
         }
         (None, None) => Args::command()
-            .error(ErrorKind::MissingRequiredArgument, "give --dir and --cluster to run, or a command")
+            .error(ErrorKind::MissingRequiredArgument, "pass --dir and --cluster to run the spoke, or give a command")
             .exit(),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tell(&format!("error: {error:#}"));
+            write_stderr(&format!("error: {error:#}"));
             ExitCode::FAILURE
         }
     }
 }
 
-/// Does what was asked instead of running.
-fn carry_out(command: Command) -> anyhow::Result<()> {
-    match command {
-        Command::Health(args) => cli::health::show(&args),
-        Command::Status(args) => cli::status::status(&args),
-        Command::Explain(args) => cli::status::explain(&args),
-        Command::Inventory(args) => cli::status::inventory(&args),
-        Command::Suspend(args) => cli::status::suspend(args),
-        Command::Resume(args) => cli::status::resume(&args),
-    }
-}
-
-/// Writes data to stdout.
-fn write(text: &str) -> anyhow::Result<()> {
-    let mut out = std::io::stdout().lock();
-    out.write_all(text.as_bytes()).and_then(|()| out.flush()).context("write to stdout")
-}
-
-/// Writes what is not data to stderr. Where stderr is closed nobody wants to know.
-fn tell(text: &str) {
+/// Writes a message to stderr, ignoring a closed stderr.
+fn write_stderr(text: &str) {
     let _ = writeln!(std::io::stderr().lock(), "{}", proto_model::printable::lines(text));
 }
 
@@ -78,22 +61,23 @@ fn start(args: RunArgs) -> anyhow::Result<()> {
     }
     rustls::crypto::aws_lc_rs::default_provider()
         .install_default()
-        .map_err(|_| anyhow::anyhow!("another TLS provider is installed already"))?;
-    // One cluster is little work, and every thread has a heap of its own.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("start the runtime")?;
+        .map_err(|_| anyhow::anyhow!("another TLS provider is already installed"))?;
+    // One cluster needs little CPU, and each extra thread would get its own malloc arena.
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the async runtime")?;
     runtime.block_on(async {
         tokio::select! {
             result = Box::pin(run(args)) => result,
-            () = memory_trim::tidy() => Ok(()),
+            () = memory_trim::run() => Ok(()),
         }
     })
 }
 
 async fn run(args: RunArgs) -> anyhow::Result<()> {
-    let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
+    let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     let token = args.token()?;
-    let cluster = cluster(&args).await?;
+    let cluster = open_cluster(&args).await?;
     let stop = async move {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -105,21 +89,21 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
     Ok(spoke_agent::runtime::event_loop(config, cluster, stop).await?)
 }
 
-async fn cluster(args: &RunArgs) -> anyhow::Result<Arc<dyn Cluster>> {
+async fn open_cluster(args: &RunArgs) -> anyhow::Result<Arc<dyn Cluster>> {
     if args.memory {
         let memory = Memory::open(&args.dir.join("cluster"), &args.cluster);
-        return Ok(Arc::new(memory.context("open the in-memory cluster")?));
+        return Ok(Arc::new(memory.context("cannot open the in-memory cluster")?));
     }
     let access = match &args.kubeconfig {
         Some(path) => Access::Kubeconfig { path: path.clone(), context: args.context.clone() },
         None => Access::InCluster,
     };
     let cluster = KubeCluster::connect(&access, args.dir.join(PACKS)).await;
-    Ok(Arc::new(cluster.context("connect to the cluster (or give --memory)")?))
+    Ok(Arc::new(cluster.context("cannot connect to the cluster (use --memory to simulate one)")?))
 }
 
 fn log_to_stderr(format: LogFormat) {
-    // What goes wrong with a request is told where it is known what it was for.
+    // Silence kube's own logs: failed requests are logged by the caller, which knows their purpose.
     let filter =
         EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info,kube_client=off,kube_runtime=off"));
     let builder = tracing_subscriber::fmt()
@@ -132,18 +116,18 @@ fn log_to_stderr(format: LogFormat) {
     }
 }
 
-/// Asks the kernel to kill this process when its parent ends, however that ends.
+/// Has the kernel kill this process when its parent exits for any reason.
 #[cfg(target_os = "linux")]
 fn die_with(parent: u32) -> anyhow::Result<()> {
     use rustix::process::{Signal, getppid, set_parent_process_death_signal};
-    set_parent_process_death_signal(Some(Signal::KILL)).context("ask to end with the parent")?;
-    // The parent may have ended before the request: then somebody else has adopted this process.
-    let now = getppid().map_or(0, |pid| pid.as_raw_nonzero().get());
-    anyhow::ensure!(u32::try_from(now) == Ok(parent), "the parent process {parent} has ended");
+    set_parent_process_death_signal(Some(Signal::KILL)).context("cannot set the parent-death signal")?;
+    // If the parent exited before that call, this process has already been reparented.
+    let current_parent = getppid().map_or(0, |pid| pid.as_raw_nonzero().get());
+    anyhow::ensure!(u32::try_from(current_parent) == Ok(parent), "the parent process {parent} has exited");
     Ok(())
 }
 
 #[cfg(not(target_os = "linux"))]
 fn die_with(_: u32) -> anyhow::Result<()> {
-    anyhow::bail!("--die-with-parent works on Linux only")
+    anyhow::bail!("--die-with-parent is only supported on Linux")
 }

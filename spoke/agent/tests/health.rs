@@ -1,4 +1,4 @@
-//! `drover-spoke health` as people and scripts call it.
+//! Runs the `drover-spoke health` command and checks its output and exit code.
 
 use std::io::Write as _;
 use std::process::{Command, Output, Stdio};
@@ -14,35 +14,35 @@ fn health(args: &[&str], stdin: &str) -> Output {
 }
 
 #[test]
-fn verdicts_go_to_stdout_and_none_of_them_is_a_failure() {
-    let shown = health(&["-f", "-"], CLAIM);
+fn prints_verdicts_to_stdout_and_exits_zero() {
+    let output = health(&["-f", "-"], CLAIM);
     let table = "OBJECT                      HEALTH    REASON\n\
                  PersistentVolumeClaim data  Degraded  phase Lost: its volume is gone\n";
-    assert_eq!((shown.status.code(), String::from_utf8(shown.stdout).unwrap().as_str()), (Some(0), table));
-    let shown = health(&["-f", "-", "-o", "json"], CLAIM);
-    let found: serde_json::Value = serde_json::from_slice(&shown.stdout).unwrap();
-    let wanted = serde_json::json!([{
+    assert_eq!((output.status.code(), String::from_utf8(output.stdout).unwrap().as_str()), (Some(0), table));
+    let output = health(&["-f", "-", "-o", "json"], CLAIM);
+    let found: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    let expected = serde_json::json!([{
         "object": "PersistentVolumeClaim data", "health": "Degraded", "reason": "phase Lost: its volume is gone",
     }]);
-    assert_eq!((shown.status.code(), found), (Some(0), wanted));
+    assert_eq!((output.status.code(), found), (Some(0), expected));
 }
 
 #[test]
-fn what_cannot_be_read_is_named_on_stderr_and_is_a_failure() {
+fn unreadable_input_is_reported_on_stderr_and_exits_one() {
     let failure = |args: &[&str], stdin: &str| {
-        let shown = health(args, stdin);
-        assert_eq!((shown.status.code(), shown.stdout.len()), (Some(1), 0));
-        String::from_utf8(shown.stderr).unwrap()
+        let output = health(args, stdin);
+        assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0));
+        String::from_utf8(output.stderr).unwrap()
     };
-    let said = failure(&["-f", "-"], "kind: Pod");
-    assert_eq!(said, "error: -: object 1 has no apiVersion; it must look as `kubectl get -o yaml` prints it\n");
-    let said = failure(&["-f", "/nonexistent/objects"], "");
-    assert!(said.starts_with("error: read /nonexistent/objects: "), "{said}");
+    let stderr = failure(&["-f", "-"], "kind: Pod");
+    assert_eq!(stderr, "error: -: object 1 has no apiVersion; expected the output of `kubectl get -o yaml`\n");
+    let stderr = failure(&["-f", "/nonexistent/objects"], "");
+    assert!(stderr.starts_with("error: cannot read /nonexistent/objects: "), "{stderr}");
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "kind: Bundle").unwrap();
     let path = file.path().display().to_string();
-    let said = failure(&["-f", "-", "--checks", &path], CLAIM);
-    assert!(said.starts_with(&format!("error: {path}: document 1 is no HealthCheck: ")), "{said}");
+    let stderr = failure(&["-f", "-", "--checks", &path], CLAIM);
+    assert!(stderr.starts_with(&format!("error: {path}: document 1 is not a valid HealthCheck: ")), "{stderr}");
 }
 
 #[test]

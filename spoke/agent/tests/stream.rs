@@ -1,4 +1,4 @@
-//! A spoke against a hub over real TLS: joining, streaming, renewing, coming back.
+//! Tests a spoke against a fake hub over real TLS: joining, streaming, certificate renewal and reconnecting.
 #![allow(
     missing_docs,
     unreachable_pub,
@@ -35,12 +35,12 @@ fn config_map(name: &str) -> Object {
     .unwrap()
 }
 
-/// Sends one bundle with one ConfigMap, from nothing; the root afterwards.
+/// Assigns one bundle with one ConfigMap to an empty spoke. Returns the new root digest.
 async fn assign(session: &Session) -> Digest {
     assign_all(session, &[config_map("settings")]).await
 }
 
-/// Sends one bundle with these objects, from nothing; the root afterwards.
+/// Assigns one bundle with these objects to an empty spoke. Returns the new root digest.
 async fn assign_all(session: &Session, objects: &[Object]) -> Digest {
     let digests = objects.iter().map(|object| object.digest).collect();
     let variant = Variant { settings: Settings::default(), objects: digests };
@@ -52,7 +52,7 @@ async fn assign_all(session: &Session, objects: &[Object]) -> Digest {
     });
     let after = root(&BTreeMap::from([("main/web".to_owned(), entry.digest())]));
     session
-        .say(ToSpoke::Delta(Delta {
+        .send(ToSpoke::Delta(Delta {
             fence: Fence { hub_id: "0123".into(), epoch: 1, incarnation: 1, generation: 1 },
             fence_mac: vec![1],
             base: session.hello.root,
@@ -62,17 +62,17 @@ async fn assign_all(session: &Session, objects: &[Object]) -> Digest {
         }))
         .await;
     let bytes = compress(&variant.encode(), None).unwrap().into();
-    session.say(ToSpoke::Variant(VariantPart { digest: variant.digest(), base: None, bytes })).await;
+    session.send(ToSpoke::Variant(VariantPart { digest: variant.digest(), base: None, bytes })).await;
     let part = |object: &Object| {
         let bytes = compress(&object.body, None).unwrap().into();
         ToSpoke::Body(BodyPart { digest: object.digest, base: None, bytes })
     };
-    session.say_all(&objects.iter().map(part).collect::<Vec<_>>()).await;
+    session.send_all(&objects.iter().map(part).collect::<Vec<_>>()).await;
     after
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_assigned_is_acked_applied_and_still_there_after_a_restart_of_the_hub() {
+async fn assignment_is_acked_applied_and_survives_hub_restart() {
     let mut hub = Hub::start().await;
     let dir = tempfile::tempdir().unwrap();
     let spoke = Spoke::start(dir.path().join("s"), Some(hub.token("t1")), cluster());
@@ -81,14 +81,14 @@ async fn what_is_assigned_is_acked_applied_and_still_there_after_a_restart_of_th
     assert_eq!(session.hello.fence, Fence::default());
     session.welcome("first").await;
     let after = assign(&session).await;
-    let acked = |word| match word {
+    let acked = |message| match message {
         ToHub::Ack { generation, root } => Some((generation, root)),
         ToHub::Nack { message, .. } => panic!("{message}"),
         _ => None,
     };
-    assert_eq!(session.hears(acked).await, (1, after));
+    assert_eq!(session.receive(acked).await, (1, after));
     let report = session
-        .hears(|word| match word {
+        .receive(|message| match message {
             ToHub::Report(report) if report.sync == Sync::Applied => Some(report),
             _ => None,
         })
@@ -100,12 +100,12 @@ async fn what_is_assigned_is_acked_applied_and_still_there_after_a_restart_of_th
     assert_eq!(again.hello.root, after);
     assert_eq!(again.hello.fence.generation, 1);
     assert_eq!(again.hello.session_token, b"first");
-    assert_eq!(hub.joins(), ["edge-1"], "it joins once");
+    assert_eq!(hub.joins(), ["edge-1"], "the spoke joins only once");
     spoke.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn thousands_of_small_bodies_come_in_one_stream() {
+async fn receives_thousands_of_small_bodies_on_one_stream() {
     let mut hub = Hub::start().await;
     let dir = tempfile::tempdir().unwrap();
     let spoke = Spoke::start(dir.path().join("s"), Some(hub.token("t1")), cluster());
@@ -113,17 +113,17 @@ async fn thousands_of_small_bodies_come_in_one_stream() {
     session.welcome("first").await;
     let objects: Vec<Object> = (0..8_000).map(|n| config_map(&format!("m{n}"))).collect();
     let after = assign_all(&session, &objects).await;
-    let acked = |word| match word {
+    let acked = |message| match message {
         ToHub::Ack { root, .. } => Some(root),
         ToHub::Nack { message, .. } => panic!("{message}"),
         _ => None,
     };
-    assert_eq!(session.hears(acked).await, after);
+    assert_eq!(session.receive(acked).await, after);
     spoke.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restarted_spoke_needs_no_token() {
+async fn restarted_spoke_needs_no_token() {
     let mut hub = Hub::start().await;
     let dir = tempfile::tempdir().unwrap();
     let cluster = cluster();
@@ -132,13 +132,13 @@ async fn a_restarted_spoke_needs_no_token() {
     let mut session = hub.accept().await;
     session.welcome("first").await;
     let after = assign(&session).await;
-    let healthy = |word| match word {
+    let healthy = |message| match message {
         ToHub::Report(report) if report.health == Health::Healthy => Some(()),
         _ => None,
     };
-    session.hears(healthy).await;
+    session.receive(healthy).await;
     first.stop().await;
-    session.ends().await;
+    session.closed().await;
 
     let second = Spoke::start(path, None, cluster);
     let session = hub.accept().await;
@@ -148,66 +148,66 @@ async fn a_restarted_spoke_needs_no_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_is_renewed_in_the_stream_and_the_next_stream_stands_on_it() {
+async fn reconnects_with_certificate_renewed_over_the_stream() {
     let mut hub = Hub::start().await;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("s");
-    let enrolment = || {
+    let enrollment = || {
         let bytes = std::fs::read(path.join("enrolment.json")).unwrap();
         serde_json::from_slice::<serde_json::Value>(&bytes).unwrap()
     };
     let spoke = Spoke::start(path.clone(), Some(hub.token("t1")), cluster());
     let session = hub.accept().await;
-    let old = enrolment()["certificates"].clone();
+    let old = enrollment()["certificates"].clone();
     session.welcome("first").await;
     let csr = request(&std::fs::read_to_string(path.join("key.pem")).unwrap());
-    session.say(ToSpoke::Certificate(hub.sign(csr.as_bytes()))).await;
+    session.send(ToSpoke::Certificate(hub.sign(csr.as_bytes()))).await;
 
     let again = hub.accept().await;
-    let kept = enrolment();
-    assert_eq!(kept["certificates"], old, "the old one is kept until the new one has stood");
+    let kept = enrollment();
+    assert_eq!(kept["certificates"], old, "the old certificate is kept until the hub accepts the new one");
     assert!(kept["next"].is_string());
     again.welcome("second").await;
     assign(&again).await;
     let mut again = again;
-    again.hears(|word| matches!(word, ToHub::Ack { .. }).then_some(())).await;
-    let kept = enrolment();
+    again.receive(|message| matches!(message, ToHub::Ack { .. }).then_some(())).await;
+    let kept = enrollment();
     assert_ne!(kept["certificates"], old);
     assert!(kept["next"].is_null());
     spoke.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_certificate_is_asked_to_be_renewed() {
+async fn requests_renewal_of_aging_certificate() {
     let mut hub = Hub::start().await;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("s");
     let spoke = Spoke::start(path.clone(), Some(hub.token("t1")), cluster());
     let session = hub.accept().await;
     spoke.stop().await;
-    session.ends().await;
+    session.closed().await;
 
-    // Nine tenths of its life over.
-    age(&hub, &path, 9000, 1000);
+    // 90% of the lifetime has passed.
+    age_certificate(&hub, &path, 9000, 1000);
     let spoke = Spoke::start(path, None, cluster());
     let mut session = hub.accept().await;
     session.welcome("first").await;
-    let csr = session.hears(|word| if let ToHub::Renew(csr) = word { Some(csr) } else { None }).await;
-    session.say(ToSpoke::Certificate(hub.sign(&csr))).await;
+    let csr = session.receive(|message| if let ToHub::Renew(csr) = message { Some(csr) } else { None }).await;
+    session.send(ToSpoke::Certificate(hub.sign(&csr))).await;
     hub.accept().await;
-    assert_eq!(hub.renewals(), 0, "in the stream, not by itself");
+    assert_eq!(hub.renewals(), 0, "renewed over the stream, not through the Enroll service");
     spoke.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_ended_certificate_renews_itself_by_its_key() {
+async fn renews_expired_certificate_with_its_key() {
     let mut hub = Hub::start().await;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("s");
     let spoke = Spoke::start(path.clone(), Some(hub.token("t1")), cluster());
     hub.accept().await;
     spoke.stop().await;
-    age(&hub, &path, 9000, 0);
+    age_certificate(&hub, &path, 9000, 0);
     let spoke = Spoke::start(path, None, cluster());
     hub.accept().await;
     assert_eq!((hub.renewals(), hub.joins().len()), (1, 1));
@@ -215,7 +215,7 @@ async fn an_ended_certificate_renews_itself_by_its_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_token_leaves_the_spoke_waiting_and_its_key_in_place() {
+async fn refused_token_keeps_spoke_running_and_key_unchanged() {
     let mut hub = Hub::start().await;
     hub.refuse_joins(true);
     let dir = tempfile::tempdir().unwrap();
@@ -232,36 +232,36 @@ async fn a_refused_token_leaves_the_spoke_waiting_and_its_key_in_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_spoke_joins_again_with_another_token_only() {
+async fn revoked_spoke_rejoins_only_with_a_new_token() {
     let mut hub = Hub::start().await;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("s");
     let spoke = Spoke::start(path.clone(), Some(hub.token("t1")), cluster());
     let session = hub.accept().await;
-    session.say(ToSpoke::Refused(Refusal::Revoked)).await;
-    session.ends().await;
+    session.send(ToSpoke::Refused(Refusal::Revoked)).await;
+    session.closed().await;
     spoke.stop().await;
     assert_eq!(hub.joins().len(), 1);
 
     let spoke = Spoke::start(path, Some(hub.token("t2")), cluster());
     let session = hub.accept().await;
-    assert_eq!(hub.joins().len(), 1, "what it has is tried first");
-    session.say(ToSpoke::Refused(Refusal::Revoked)).await;
-    session.ends().await;
+    assert_eq!(hub.joins().len(), 1, "the existing certificate is tried first");
+    session.send(ToSpoke::Refused(Refusal::Revoked)).await;
+    session.closed().await;
     hub.accept().await;
     assert_eq!(hub.joins().len(), 2);
     spoke.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_enrolment_and_token_nothing_starts() {
+async fn fails_without_enrollment_or_token() {
     let dir = tempfile::tempdir().unwrap();
     let error = Spoke::start(dir.path().join("s"), None, cluster()).fails().await;
     assert!(error.to_string().contains("drover cluster join-token"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_spokes_live_in_one_process() {
+async fn many_spokes_run_in_one_process() {
     let mut hub = Hub::start().await;
     let dir = tempfile::tempdir().unwrap();
     let spokes: Vec<Spoke> =
@@ -274,19 +274,18 @@ async fn many_spokes_live_in_one_process() {
         sessions.push(session);
     }
     for session in &mut sessions {
-        session.hears(|word| matches!(word, ToHub::Ack { .. }).then_some(())).await;
+        session.receive(|message| matches!(message, ToHub::Ack { .. }).then_some(())).await;
     }
     for spoke in spokes {
         spoke.stop().await;
     }
 }
 
-/// Gives the spoke of a directory a certificate that was made so many seconds ago and ends in so
-/// many.
-fn age(hub: &Hub, path: &std::path::Path, ago_secs: u64, left_secs: u64) {
+/// Replaces the spoke's certificate with one that became valid `ago_secs` ago and expires in `left_secs`.
+fn age_certificate(hub: &Hub, path: &std::path::Path, ago_secs: u64, left_secs: u64) {
     let file = path.join("enrolment.json");
-    let mut enrolment: serde_json::Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+    let mut enrollment: serde_json::Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
     let key = std::fs::read_to_string(path.join("key.pem")).unwrap();
-    enrolment["certificates"] = hub.sign_aged(&key, ago_secs, left_secs).into();
-    std::fs::write(&file, serde_json::to_vec(&enrolment).unwrap()).unwrap();
+    enrollment["certificates"] = hub.sign_aged(&key, ago_secs, left_secs).into();
+    std::fs::write(&file, serde_json::to_vec(&enrollment).unwrap()).unwrap();
 }

@@ -1,4 +1,4 @@
-//! Arguments of `drover-spoke`.
+//! Command-line arguments of `drover-spoke`.
 
 use std::path::PathBuf;
 
@@ -8,126 +8,126 @@ use proto_model::token::JoinToken;
 use spoke_core::agent::AskPolicy;
 use spoke_core::status::local::time::parse_span;
 
-/// Keeps one cluster as its hub says.
+/// Reconciles one cluster with the bundles that its hub assigns.
 ///
-/// Without a command it runs: it needs --dir and --cluster then.
+/// Without a command, runs the spoke; --dir and --cluster are then required.
 #[derive(Debug, Parser)]
 #[command(name = "drover-spoke", version, about, args_conflicts_with_subcommands = true)]
 pub(crate) struct Args {
     #[command(subcommand)]
     pub(crate) command: Option<Command>,
-    // Missing only where there is a command.
+    // `None` only if a command was given.
     #[command(flatten)]
     pub(crate) run: Option<RunArgs>,
 }
 
-/// What it does instead of running.
+/// Commands that inspect or control a spoke instead of running one.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Say how the live objects of a file are doing, with the words of a running spoke
+    /// Assess the health of the objects in a file, using the same rules as a running spoke
     Health(HealthArgs),
-    /// Say how the cluster stands, as the spoke that runs here sees it: hub, lease, bundles
-    Status(LookArgs),
-    /// Say, object by object, what a bundle waits for, what failed and who meddles
+    /// Show the status of the local spoke: hub connection, lease and bundles
+    Status(QueryArgs),
+    /// Show per object why a bundle is not healthy: dependencies, failures and conflicting changes
     Explain(BundleArgs),
-    /// List what the bundles own in the cluster
+    /// List the objects that each bundle owns in the cluster
     Inventory(BundleArgs),
-    /// Leave a bundle, or the whole cluster, alone for a while: no apply, no correction, no deletion
+    /// Suspend a bundle or the whole cluster for a limited time: no applies, drift correction or deletions
     Suspend(SuspendArgs),
-    /// End a suspension before its time
+    /// End a suspension early
     Resume(BundleArgs),
 }
 
-/// Where the deployment in deploy/spoke keeps the spoke's directory.
+/// The state directory that the Deployment in deploy/spoke uses.
 const DIR: &str = "/var/lib/drover-spoke/state";
 
-/// How to reach the spoke that runs, and how to print.
+/// Options shared by the commands that query a running spoke.
 #[derive(Debug, clap::Args)]
-pub(crate) struct LookArgs {
-    /// Directory of the spoke that runs
+pub(crate) struct QueryArgs {
+    /// State directory of the running spoke
     #[arg(long, env = "DROVER_DIR", default_value = DIR)]
     pub(crate) dir: PathBuf,
-    /// How to print
+    /// Output format
     #[arg(short, long, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
 }
 
-/// Arguments of commands about a bundle.
+/// Arguments of the commands that take an optional bundle.
 #[derive(Debug, clap::Args)]
 pub(crate) struct BundleArgs {
-    /// The bundle; its own name is enough where one source has it. Without one: all, for `resume` the
-    /// suspension of the whole cluster
+    /// Bundle as SOURCE/NAME, or NAME if only one source has it. Default: all bundles; for `resume`, the cluster-wide
+    /// suspension
     pub(crate) bundle: Option<String>,
     #[command(flatten)]
-    pub(crate) look: LookArgs,
+    pub(crate) query: QueryArgs,
 }
 
 /// Arguments of `drover-spoke suspend`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SuspendArgs {
-    /// The bundle; without one, the whole cluster
+    /// Bundle to suspend. Default: the whole cluster
     pub(crate) bundle: Option<String>,
-    /// For how long, such as 30m, 2h or 7d; 30 days at most
-    #[arg(long = "for", value_name = "SPAN", value_parser = parse_span)]
+    /// Duration of the suspension, such as 30m, 2h or 7d; at most 30 days
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_span)]
     pub(crate) secs: u64,
-    /// Why; everybody who looks will see it
+    /// Reason for the suspension, shown in status output
     #[arg(long)]
     pub(crate) reason: String,
     #[command(flatten)]
-    pub(crate) look: LookArgs,
+    pub(crate) query: QueryArgs,
 }
 
 /// Arguments of `drover-spoke health`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct HealthArgs {
-    /// YAML documents or a List, as `kubectl get -o yaml` prints them; - is stdin
+    /// File with YAML documents or a List, as printed by `kubectl get -o yaml`; - reads stdin
     #[arg(short, long, value_name = "FILE")]
     pub(crate) file: PathBuf,
-    /// HealthCheck documents that decide first, as they stand in Git
+    /// File with HealthCheck documents, as written in Git; they take precedence over the built-in rules
     #[arg(long, value_name = "FILE")]
     pub(crate) checks: Option<PathBuf>,
-    /// How to print
+    /// Output format
     #[arg(short, long, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
 }
 
-/// How a command prints.
+/// Output format of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {
-    /// A line an object, for people.
+    /// Human-readable table
     Table,
-    /// For programs; docs/schemas/cli describes it.
+    /// JSON, described by the schemas in docs/schemas/cli
     Json,
 }
 
-/// Arguments of a spoke that runs.
+/// Arguments for running a spoke.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RunArgs {
-    /// Directory of this spoke: its key, certificates and, with --memory, its cluster
+    /// State directory: holds the spoke's key and certificates and, with --memory, the simulated cluster
     #[arg(long)]
     pub(crate) dir: PathBuf,
     /// Name of the cluster
     #[arg(long)]
     pub(crate) cluster: String,
-    /// Join token, or @FILE that holds it; needed once
+    /// Join token, or @FILE to read it from a file; only needed to join the hub
     #[arg(long, env = "DROVER_TOKEN", hide_env_values = true)]
     pub(crate) token: Option<String>,
-    /// Keep a cluster in memory and in --dir, instead of a real one
+    /// Simulate a cluster in memory, persisted in --dir, instead of using a real one
     #[arg(long, conflicts_with_all = ["kubeconfig", "context"])]
     pub(crate) memory: bool,
-    /// Kubeconfig of the cluster; without it, the pod's own service account
+    /// Kubeconfig of the cluster. Default: the pod's service account
     #[arg(long)]
     pub(crate) kubeconfig: Option<PathBuf>,
-    /// Context in the kubeconfig; without it, its current one
+    /// Kubeconfig context. Default: the current context
     #[arg(long, requires = "kubeconfig")]
     pub(crate) context: Option<String>,
-    /// What to answer when the hub asks, for `drover diff`
-    #[arg(long, value_enum, default_value_t = Ask::Diff)]
-    pub(crate) ask: Ask,
-    /// How to write the log, on stderr
+    /// Which live queries from the hub to answer; `drover diff` needs `diff`
+    #[arg(long, value_enum, default_value_t = AskMode::Diff)]
+    pub(crate) ask: AskMode,
+    /// Format of the log, which is written to stderr
     #[arg(long, value_enum, default_value_t = LogFormat::Text)]
     pub(crate) log: LogFormat,
-    /// End when the process that started this one, of this id, ends
+    /// Exit when the parent process, which must have this PID, exits
     #[arg(long, hide = true, value_name = "PID")]
     pub(crate) die_with_parent: Option<u32>,
     /// Duration of the Lease, for tests. Below the default, a slow API request can outlast the Lease
@@ -136,43 +136,45 @@ pub(crate) struct RunArgs {
     pub(crate) lease_secs: u32,
 }
 
-/// What is answered when the hub asks.
+/// Which live queries from the hub the spoke answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Ask {
-    /// Nothing
+pub(crate) enum AskMode {
+    /// Reject all queries
     None,
-    /// How a bundle is live against what is bound, without values of Secrets
+    /// Compare a bundle's live objects with the desired state; Secret values are never sent
     Diff,
 }
 
-impl From<Ask> for AskPolicy {
-    fn from(ask: Ask) -> Self {
+impl From<AskMode> for AskPolicy {
+    fn from(ask: AskMode) -> Self {
         match ask {
-            Ask::None => Self::None,
-            Ask::Diff => Self::Diff,
+            AskMode::None => Self::None,
+            AskMode::Diff => Self::Diff,
         }
     }
 }
 
-/// A format of the log.
+/// Log format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
-    /// A line of text an event.
+    /// One line of text per event
     Text,
-    /// A JSON object an event.
+    /// One JSON object per event
     Json,
 }
 
 impl RunArgs {
-    /// Reads the join token, if one is given.
+    /// Parses the join token, reading it from a file for `@FILE`.
     pub(crate) fn token(&self) -> anyhow::Result<Option<JoinToken>> {
         let Some(given) = self.token.as_deref().filter(|text| !text.is_empty()) else {
             return Ok(None);
         };
         let text = match given.strip_prefix('@') {
             None => given.to_owned(),
-            Some("") => bail!("--token @FILE needs a file name after the @"),
-            Some(file) => std::fs::read_to_string(file).with_context(|| format!("read the join token from {file}"))?,
+            Some("") => bail!("--token @FILE requires a file name after the @"),
+            Some(file) => {
+                std::fs::read_to_string(file).with_context(|| format!("cannot read the join token from {file}"))?
+            }
         };
         Ok(Some(JoinToken::parse(&text)?))
     }
@@ -199,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_command_it_runs() {
+    fn run_options_and_commands_are_exclusive() {
         for bad in ["", "--dir d", "--cluster c", "--cluster c health -f x", "health", "health -f x --dir d"] {
             assert!(parse(bad).is_err(), "{bad}");
         }
@@ -209,17 +211,17 @@ mod tests {
     }
 
     #[test]
-    fn a_suspension_has_a_span_and_a_reason() {
+    fn suspend_requires_duration_and_reason() {
         let args = parse("suspend main/web --for 1h30m --reason night --dir d").unwrap();
         let Some(Command::Suspend(suspend)) = args.command else { panic!("{args:?}") };
-        assert!(suspend.secs == 5_400 && suspend.look.dir == Path::new("d"));
+        assert!(suspend.secs == 5_400 && suspend.query.dir == Path::new("d"));
         for bad in ["suspend", "suspend --reason x", "suspend --for 2h", "suspend --for 2 --reason x"] {
             assert!(parse(bad).is_err(), "{bad}");
         }
     }
 
     #[test]
-    fn a_token_is_a_text_or_a_file() {
+    fn reads_token_from_argument_or_file() {
         let token =
             JoinToken { addresses: vec!["hub:1".into()], ca: Digest::of(b"ca"), id: "i".into(), secret: "s".into() };
         let file = tempfile::NamedTempFile::new().unwrap();
@@ -235,10 +237,10 @@ mod tests {
     }
 
     #[test]
-    fn one_kind_of_cluster_at_a_time() {
+    fn memory_and_kubeconfig_are_exclusive() {
         assert!(parse("--dir d --cluster c --memory --kubeconfig f").is_err());
         assert!(parse("--dir d --cluster c --context x").is_err());
         let args = run("--dir d --cluster c --kubeconfig f --context x --die-with-parent=7");
-        assert!(args.die_with_parent == Some(7) && args.log == LogFormat::Text && args.ask == Ask::Diff);
+        assert!(args.die_with_parent == Some(7) && args.log == LogFormat::Text && args.ask == AskMode::Diff);
     }
 }

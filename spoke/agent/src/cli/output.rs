@@ -1,11 +1,18 @@
-//! What a running spoke told, for people: what is wrong first, and what to look at next.
+//! Formats the responses of a running spoke as text: problems first, then the command to run next.
 
+use std::io::Write as _;
+
+use anyhow::Context as _;
 use spoke_core::status::local::text::{self, flags, line, table};
 use spoke_core::status::local::time::{span, utc};
 use spoke_core::status::local::{Bundle, Explanation, Object, Owned, State, Status, Suspended, Trouble};
 
-/// How the cluster stands.
-pub(crate) fn status(status: &Status) -> String {
+pub(super) fn write_stdout(text: &str) -> anyhow::Result<()> {
+    let mut out = std::io::stdout().lock();
+    out.write_all(text.as_bytes()).and_then(|()| out.flush()).context("cannot write to stdout")
+}
+
+pub(super) fn status(status: &Status) -> String {
     let now = status.now_unix_millis;
     let mut out = format!("{}\n\n", headline(status));
     let mut head = vec![
@@ -16,60 +23,61 @@ pub(crate) fn status(status: &Status) -> String {
         ],
         vec!["spoke".to_owned(), line(&status.version)],
     ];
-    if let Some(trouble) = &status.ledger_trouble {
-        head.push(vec!["ledger".to_owned(), format!("CAN'T BE WRITTEN: {}", troubled(trouble))]);
+    if let Some(error) = &status.ledger_trouble {
+        head.push(vec!["ledger".to_owned(), format!("WRITE FAILED: {}", format_error(error))]);
     }
     if !status.search_trouble.is_empty() {
-        head.push(vec!["search".to_owned(), line(&status.search_trouble)]);
+        head.push(vec!["recovery".to_owned(), line(&status.search_trouble)]);
     }
-    head.extend(status.suspended.iter().map(|one| vec!["suspended".to_owned(), left(one, now)]));
+    head.extend(status.suspended.iter().map(|one| vec!["suspended".to_owned(), with_remaining_time(one, now)]));
     head.push(vec!["state".to_owned(), text::count(status)]);
     out.push_str(&table(&head));
     if status.bundles.is_empty() {
         return out;
     }
     let mut bundles: Vec<&Bundle> = status.bundles.iter().collect();
-    bundles.sort_by_key(|bundle| is_well(bundle));
+    bundles.sort_by_key(|bundle| is_healthy(bundle));
     let titles = ["BUNDLE", "SYNC", "HEALTH", "FLAGS", "OBJECTS", "VARIANT", "SINCE"].map(str::to_owned);
     let mut rows = vec![titles.to_vec()];
     rows.extend(bundles.iter().map(|bundle| row(bundle, now)));
     out.push('\n');
     out.push_str(&table(&rows));
     out.push_str(&more(status.bundles_more));
-    let ailing: Vec<&&Bundle> = bundles.iter().filter(|bundle| !bundle.problem.is_empty()).collect();
-    if let Some(first) = ailing.first() {
+    let with_problems: Vec<&&Bundle> = bundles.iter().filter(|bundle| !bundle.problem.is_empty()).collect();
+    if let Some(first) = with_problems.first() {
         out.push('\n');
-        for bundle in &ailing {
+        for bundle in &with_problems {
             let more = match bundle.problems_more {
                 0 => String::new(),
                 more => format!(" (and {more} more)"),
             };
             out.push_str(&format!("{}: {}{more}\n", bundle.bundle, line(&bundle.problem)));
         }
-        out.push_str(&format!("\nMore: drover-spoke explain {}\n", first.bundle));
+        out.push_str(&format!("\nDetails: drover-spoke explain {}\n", first.bundle));
     }
     out
 }
 
-/// In one sentence.
+/// Summarizes the status in one line.
 fn headline(status: &Status) -> String {
     let cluster = line(&status.cluster);
     if !status.idle_because.is_empty() {
-        return format!("{cluster}: NOTHING IS DONE HERE: {}", line(&status.idle_because));
+        return format!("{cluster}: NOT RECONCILING: {}", line(&status.idle_because));
     }
     if status.suspended.iter().any(|one| one.bundle.is_none()) {
-        return format!("{cluster}: suspended: it is watched, and nothing is changed");
+        return format!("{cluster}: suspended: objects are watched but not changed");
     }
     if status.hub.id.is_empty() {
-        return format!("{cluster}: in no fleet: no hub has assigned anything here yet, or the cluster has left");
+        return format!("{cluster}: not in a fleet: no hub has assigned anything yet, or the cluster was removed");
     }
     if status.hub.is_attached {
-        return format!("{cluster}: kept as the hub says");
+        return format!("{cluster}: reconciling the hub's current assignments");
     }
     match status.bundles.iter().filter(|one| one.sync == "Lost").count() {
-        0 => format!("{cluster}: kept as it was last assigned, for as long as the hub is away"),
+        0 => format!("{cluster}: reconciling the last known assignments while the hub is unreachable"),
         lost => format!(
-            "{cluster}: NOT KEPT: the content of {lost} of {} bundles was lost from the ledger, and the hub is away",
+            "{cluster}: CONTENT LOST: the ledger lost the content of {lost} of {} bundles; they are not \
+                 reconciled until the hub is reachable",
             status.bundles.len() as u64 + status.bundles_more
         ),
     }
@@ -77,18 +85,18 @@ fn headline(status: &Status) -> String {
 
 fn hub(status: &Status) -> String {
     let hub = &status.hub;
-    let id = if hub.id.is_empty() { "not known yet".to_owned() } else { line(&hub.id) };
+    let id = if hub.id.is_empty() { "unknown".to_owned() } else { line(&hub.id) };
     let since = hub.since_unix_millis.map_or_else(String::new, |at| {
         format!(" for {} (since {})", span(status.now_unix_millis.saturating_sub(at) / 1_000), utc(at))
     });
-    let state = if hub.is_attached { "attached" } else { "NOT REACHED" };
-    let why = if hub.trouble.is_empty() { String::new() } else { format!(": {}", line(&hub.trouble)) };
-    format!("{id}, {state}{since}{why}")
+    let state = if hub.is_attached { "connected" } else { "UNREACHABLE" };
+    let reason = if hub.trouble.is_empty() { String::new() } else { format!(": {}", line(&hub.trouble)) };
+    format!("{id}, {state}{since}{reason}")
 }
 
-fn is_well(bundle: &Bundle) -> bool {
-    let is_quiet = !bundle.drifted && bundle.suspended_until_unix_millis.is_none() && bundle.problem.is_empty();
-    is_quiet && bundle.sync == "Applied" && bundle.health == "Healthy"
+fn is_healthy(bundle: &Bundle) -> bool {
+    let has_no_flags = !bundle.drifted && bundle.suspended_until_unix_millis.is_none() && bundle.problem.is_empty();
+    has_no_flags && bundle.sync == "Applied" && bundle.health == "Healthy"
 }
 
 fn row(bundle: &Bundle, now: u64) -> Vec<String> {
@@ -107,10 +115,10 @@ fn row(bundle: &Bundle, now: u64) -> Vec<String> {
     ]
 }
 
-/// What stops bundles, object by object.
-pub(crate) fn explained(bundles: &[Explanation]) -> String {
+/// Formats, per object, what blocks each bundle.
+pub(super) fn explained(bundles: &[Explanation]) -> String {
     if bundles.is_empty() {
-        return "Everything is as it should be.\n".to_owned();
+        return "No problems found.\n".to_owned();
     }
     bundles.iter().map(explanation).collect::<Vec<_>>().join("\n")
 }
@@ -122,16 +130,16 @@ fn explanation(one: &Explanation) -> String {
         flags => format!(", {flags}"),
     };
     let mut out = format!("{}: {}, {}{flags}\n", bundle.bundle, bundle.sync, bundle.health);
-    for why in &one.stopped_by {
-        out.push_str(&format!("  {}\n", line(why)));
+    for reason in &one.stopped_by {
+        out.push_str(&format!("  {}\n", line(reason)));
     }
     if one.stopped_by.is_empty() && one.objects.is_empty() && !bundle.problem.is_empty() {
         out.push_str(&format!("  {}\n", line(&bundle.problem)));
     }
     if !one.objects.is_empty() {
-        let mut rows = vec![["OBJECT", "STATE", "HEALTH", "WHY"].map(str::to_owned).to_vec()];
+        let mut rows = vec![["OBJECT", "STATE", "HEALTH", "REASON"].map(str::to_owned).to_vec()];
         for object in &one.objects {
-            rows.push(vec![object.object.clone(), state(object.state).into(), object.health.clone(), why(object)]);
+            rows.push(vec![object.object.clone(), state(object.state).into(), object.health.clone(), reason(object)]);
         }
         out.push_str(&table(&rows));
     }
@@ -150,12 +158,12 @@ fn state(state: State) -> &'static str {
     }
 }
 
-fn why(object: &Object) -> String {
+fn reason(object: &Object) -> String {
     let mut parts = Vec::new();
-    parts.extend(object.trouble.as_ref().map(troubled));
+    parts.extend(object.trouble.as_ref().map(format_error));
     parts.extend(object.contested.as_deref().map(line));
     let changer = object.changed_by.as_deref().filter(|_| object.contested.is_none());
-    parts.extend(changer.map(|who| format!("was changed: field manager {} wrote last", line(who))));
+    parts.extend(changer.map(|manager| format!("last modified by field manager {}", line(manager))));
     parts.extend(object.waits_for.as_deref().map(line));
     if parts.is_empty() && !object.reason.is_empty() {
         parts.push(line(&object.reason));
@@ -163,16 +171,15 @@ fn why(object: &Object) -> String {
     parts.join("; ")
 }
 
-fn troubled(trouble: &Trouble) -> String {
-    let tries = match trouble.attempts {
+fn format_error(error: &Trouble) -> String {
+    let attempts = match error.attempts {
         0 | 1 => String::new(),
-        tries => format!("{tries} tries, "),
+        attempts => format!("{attempts} attempts, "),
     };
-    format!("{} ({tries}next in {})", line(&trouble.message), span(trouble.retry_secs))
+    format!("{} ({attempts}next retry in {})", line(&error.message), span(error.retry_secs))
 }
 
-/// What bundles own.
-pub(crate) fn inventory(bundles: &[Owned]) -> String {
+pub(super) fn inventory(bundles: &[Owned]) -> String {
     let mut rows =
         vec![["BUNDLE", "OBJECT", "VERSION", "UID", "ORDER", "APPLIED", "HEALTH"].map(str::to_owned).to_vec()];
     for bundle in bundles {
@@ -190,21 +197,20 @@ pub(crate) fn inventory(bundles: &[Owned]) -> String {
             ]
         }));
     }
-    let left_out: u64 = bundles.iter().map(|bundle| bundle.objects_more).sum();
-    table(&rows) + &more(left_out)
+    let omitted: u64 = bundles.iter().map(|bundle| bundle.objects_more).sum();
+    table(&rows) + &more(omitted)
 }
 
-/// What is suspended.
-pub(crate) fn suspended(all: &[Suspended]) -> String {
+pub(super) fn suspended(all: &[Suspended]) -> String {
     if all.is_empty() {
-        return "Nothing is suspended: the cluster is kept as assigned.\n".to_owned();
+        return "No active suspensions.\n".to_owned();
     }
     all.iter().map(|one| format!("suspended: {}\n", text::suspended(one))).collect()
 }
 
-fn left(one: &Suspended, now: u64) -> String {
-    let left = span(one.until_unix_millis.saturating_sub(now) / 1_000);
-    format!("{} ({left} left)", text::suspended(one))
+fn with_remaining_time(one: &Suspended, now: u64) -> String {
+    let remaining = span(one.until_unix_millis.saturating_sub(now) / 1_000);
+    format!("{} ({remaining} left)", text::suspended(one))
 }
 
 fn more(count: u64) -> String {
@@ -232,7 +238,7 @@ mod tests {
         }
     }
 
-    fn lost() -> Status {
+    fn disconnected() -> Status {
         Status {
             cluster: "edge-1".into(),
             version: "1.2.3".into(),
@@ -252,12 +258,12 @@ mod tests {
     }
 
     #[test]
-    fn at_three_in_the_morning_it_says_what_is_wrong_and_what_is_kept() {
+    fn status_shows_unreachable_hub_and_lists_unhealthy_bundles_first() {
         assert_eq!(
-            status(&lost()),
-            "edge-1: kept as it was last assigned, for as long as the hub is away\n\
+            status(&disconnected()),
+            "edge-1: reconciling the last known assignments while the hub is unreachable\n\
              \n\
-             hub        h, NOT REACHED for 2h (since 1970-01-01T01:00:00Z): hub:8443: connection refused\n\
+             hub        h, UNREACHABLE for 2h (since 1970-01-01T01:00:00Z): hub:8443: connection refused\n\
              assigned   generation 7 (incarnation 1, epoch 1)\n\
              spoke      1.2.3\n\
              state      2 bundles: 1 Applied and Healthy, 1 Degraded\n\
@@ -268,24 +274,24 @@ mod tests {
              \n\
              main/web: Pod shop/x crashes\n\
              \n\
-             More: drover-spoke explain main/web\n"
+             Details: drover-spoke explain main/web\n"
         );
     }
 
     #[test]
-    fn a_spoke_that_does_nothing_says_so_first() {
-        let idle = Status { idle_because: "another spoke holds the lease".into(), ..lost() };
-        assert!(status(&idle).starts_with("edge-1: NOTHING IS DONE HERE: another spoke holds the lease\n"));
+    fn headline_shows_idle_or_suspended_spoke() {
+        let idle = Status { idle_because: "another spoke holds the lease".into(), ..disconnected() };
+        assert!(status(&idle).starts_with("edge-1: NOT RECONCILING: another spoke holds the lease\n"));
         let (reason, by) = ("night\u{1b}[2J".to_owned(), "me".to_owned());
         let one = Suspended { bundle: None, until_unix_millis: 4 * HOUR, reason, by, at_hub: false };
-        let suspended = status(&Status { suspended: vec![one], ..lost() });
-        assert!(suspended.starts_with("edge-1: suspended: it is watched, and nothing is changed\n"));
+        let suspended = status(&Status { suspended: vec![one], ..disconnected() });
+        assert!(suspended.starts_with("edge-1: suspended: objects are watched but not changed\n"));
         let line = "the whole cluster until 1970-01-01T04:00:00Z by me: night [2J (1h left)";
         assert!(suspended.contains(line), "{suspended}");
     }
 
     #[test]
-    fn an_explanation_gives_each_object_its_reason() {
+    fn explanation_gives_a_reason_per_object() {
         let object = Object {
             object: "Deployment.apps shop/web".into(),
             state: State::Pending,
@@ -293,7 +299,7 @@ mod tests {
             reason: "is missing".into(),
             changed_by: Some("kubectl-edit".into()),
             contested: None,
-            trouble: Some(Trouble { message: "webhook away".into(), is_final: false, attempts: 3, retry_secs: 61 }),
+            trouble: Some(Trouble { message: "webhook down".into(), is_final: false, attempts: 3, retry_secs: 61 }),
             waits_for: None,
         };
         let waiting = Object {
@@ -312,12 +318,12 @@ mod tests {
         assert_eq!(
             explained(&[one]),
             "main/web: Applied, Progressing\n  waits for bundle main/db (healthy)\n\
-             OBJECT                     STATE     HEALTH        WHY\n\
-             Deployment.apps shop/web   Pending   Progressing   webhook away (3 tries, next in 1m 1s); was changed: field \
-             manager kubectl-edit wrote last\n\
+             OBJECT                     STATE     HEALTH        REASON\n\
+             Deployment.apps shop/web   Pending   Progressing   webhook down (3 attempts, next retry in 1m 1s); last \
+             modified by field manager kubectl-edit\n\
              Job.batch shop/j           Pending   Progressing   Deployment.apps shop/web comes first\n\
              and 2 more\n"
         );
-        assert_eq!(explained(&[]), "Everything is as it should be.\n");
+        assert_eq!(explained(&[]), "No problems found.\n");
     }
 }

@@ -1,4 +1,4 @@
-//! Connections to a hub: HTTP/2 over TLS, with small windows and pings.
+//! Opens gRPC channels to a hub replica: HTTP/2 over TLS, with small flow-control windows and keepalive pings.
 
 use std::error::Error as StdError;
 use std::sync::Arc;
@@ -13,12 +13,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
 
-/// Connects to one address.
-///
-/// # Errors
-/// Nobody answers there in time, or whoever does is not trusted.
 pub(crate) async fn connect(address: &str, tls: Arc<ClientConfig>) -> Result<Channel, tonic::transport::Error> {
-    // Pings of a fleet that connected at once must not come at once.
+    // Jitter keeps spokes that connected at the same time from pinging at the same time.
     let ping = Duration::from_secs(limits::SYNC_PING_SECS).mul_f64(1.0 + rand::random::<f64>());
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?
         .connect_timeout(Duration::from_secs(limits::CONNECT_SECS_MAX))
@@ -33,7 +29,7 @@ pub(crate) async fn connect(address: &str, tls: Arc<ClientConfig>) -> Result<Cha
         async move {
             let tcp = TcpStream::connect(&address).await?;
             tcp.set_nodelay(true)?;
-            // Every hub has this name, whatever its addresses.
+            // Every hub certificate has this server name, whatever address the hub is reached at.
             let name = ServerName::try_from(SERVER_NAME).map_err(std::io::Error::other)?;
             Ok::<_, std::io::Error>(TokioIo::new(tls.connect(name, tcp).await?))
         }
@@ -41,7 +37,7 @@ pub(crate) async fn connect(address: &str, tls: Arc<ClientConfig>) -> Result<Cha
     endpoint.connect_with_connector(connector).await
 }
 
-/// An error with all its causes, on one line.
+/// Formats an error and all its causes on one line.
 pub(crate) fn chain(error: &(dyn StdError + 'static)) -> String {
     let mut text = error.to_string();
     for cause in causes(error).skip(1) {
@@ -54,7 +50,7 @@ pub(crate) fn chain(error: &(dyn StdError + 'static)) -> String {
     text
 }
 
-/// Whether the other side refused a connection because our certificate has ended, by its clock.
+/// Whether the hub rejected the TLS handshake because our certificate has expired by the hub's clock.
 pub(crate) fn is_expired(error: &(dyn StdError + 'static)) -> bool {
     causes(error).any(|cause| {
         let inner = cause.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
@@ -69,8 +65,8 @@ pub(crate) fn is_expired(error: &(dyn StdError + 'static)) -> bool {
 fn causes<'a>(error: &'a (dyn StdError + 'static)) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
     let mut next = Some(error);
     std::iter::from_fn(move || {
-        let present = next?;
-        next = present.source();
-        Some(present)
+        let current = next?;
+        next = current.source();
+        Some(current)
     })
 }

@@ -1,8 +1,11 @@
-//! DESCRIBE
+//! The connection to the hub. A background task ([`reconnect`]) owns the identity, the addresses and the stream. The event
+//! loop talks to it through [`connection`].
 
-pub(crate) mod channel;
+mod addresses;
+mod channel;
 pub(crate) mod connection;
-pub(crate) mod outbox;
+mod enroll;
+mod outbox;
 pub(crate) mod reconnect;
-pub(crate) mod stream;
-pub(crate) mod tls;
+mod stream;
+mod tls;

@@ -1,46 +1,46 @@
-//! What is to be said to the hub, until the transport takes it: reports coalesced, the rest in
-//! order. One for each session.
+//! Per-session queue of messages to the hub. Reports are coalesced per bundle; all other messages keep their order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use futures::Stream;
+use parking_lot::Mutex;
 use proto_model::delta::ToHub;
 use proto_model::{Report, limits};
 use proto_wire::sync::SpokeMessage;
 use proto_wire::{Messages, to_hub};
 use tokio::sync::Notify;
 
-/// The queue itself. Words go before reports; of each bundle only the newest report is kept.
+/// Control messages are sent before reports. Only the newest report of each bundle is kept.
 #[derive(Debug, Default)]
 struct Queue {
-    words: VecDeque<ToHub>,
+    messages: VecDeque<ToHub>,
     reports: BTreeMap<String, Report>,
-    /// Bundles with a report, longest waiting first.
-    turns: VecDeque<String>,
+    /// Bundles with a queued report, oldest first.
+    report_order: VecDeque<String>,
 }
 
 impl Queue {
-    /// Whether there was room.
-    fn push(&mut self, word: ToHub) -> bool {
-        if let ToHub::Report(report) = word {
+    /// Returns false if the queue has overflowed.
+    fn push(&mut self, message: ToHub) -> bool {
+        if let ToHub::Report(report) = message {
             let bundle = report.bundle.clone();
             if self.reports.insert(bundle.clone(), report).is_none() {
-                self.turns.push_back(bundle);
+                self.report_order.push_back(bundle);
             }
             return true;
         }
-        self.words.push_back(word);
-        self.words.len() <= limits::SPOKE_WORDS_MAX
+        self.messages.push_back(message);
+        self.messages.len() <= limits::SPOKE_WORDS_MAX
     }
 
     fn pop(&mut self) -> Option<ToHub> {
-        if let Some(word) = self.words.pop_front() {
-            return Some(word);
+        if let Some(message) = self.messages.pop_front() {
+            return Some(message);
         }
-        let bundle = self.turns.pop_front()?;
+        let bundle = self.report_order.pop_front()?;
         self.reports.remove(&bundle).map(ToHub::Report)
     }
 }
@@ -48,14 +48,13 @@ impl Queue {
 #[derive(Debug, Default)]
 struct State {
     queue: Queue,
-    /// What is left of the word that is being sent: its chunks must follow each other.
+    /// The remaining chunks of the message being sent, which must not be interleaved with other messages.
     sending: Option<Messages<SpokeMessage>>,
     waker: Option<Waker>,
-    /// Why the session ends, once it does.
+    /// The reason, once the session is closed.
     closed: Option<String>,
 }
 
-/// The way to the hub, for one session.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     state: Mutex<State>,
@@ -63,27 +62,27 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Queues a word. Nothing is queued once the session ends.
-    pub(crate) fn push(&self, word: ToHub) {
-        let mut state = self.state();
+    /// Queues a message, or drops it if the session is closed.
+    pub(crate) fn push(&self, message: ToHub) {
+        let mut state = self.state.lock();
         if state.closed.is_some() {
             return;
         }
-        let fits = state.queue.push(word);
+        let fits = state.queue.push(message);
         let waker = state.waker.take();
         drop(state);
         if !fits {
-            self.close("the hub does not take what this spoke says");
+            self.close("send queue overflow: the hub is not reading this spoke's messages");
         }
         if let Some(waker) = waker {
             waker.wake();
         }
     }
 
-    /// Ends the session; the first reason counts.
-    pub(crate) fn close(&self, why: &str) {
-        let mut state = self.state();
-        state.closed.get_or_insert_with(|| why.to_owned());
+    /// Closes the session. Only the first reason is kept.
+    pub(crate) fn close(&self, reason: &str) {
+        let mut state = self.state.lock();
+        state.closed.get_or_insert_with(|| reason.to_owned());
         state.queue = Queue::default();
         let waker = state.waker.take();
         drop(state);
@@ -93,22 +92,18 @@ impl Outbox {
         self.closed.notify_one();
     }
 
-    /// Waits until the session ends; says why.
+    /// Waits until the session is closed and returns the reason.
     pub(crate) async fn closed(&self) -> String {
         loop {
-            if let Some(why) = &self.state().closed {
-                return why.clone();
+            if let Some(reason) = &self.state.lock().closed {
+                return reason.clone();
             }
             self.closed.notified().await;
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn poll(&self, context: &Context<'_>) -> Poll<Option<SpokeMessage>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         loop {
             if let Some(message) = state.sending.as_mut().and_then(Iterator::next) {
                 return Poll::Ready(Some(message));
@@ -117,14 +112,14 @@ impl Outbox {
             if state.closed.is_some() {
                 return Poll::Ready(None);
             }
-            let Some(word) = state.queue.pop() else {
+            let Some(message) = state.queue.pop() else {
                 state.waker = Some(context.waker().clone());
                 return Poll::Pending;
             };
-            match to_hub::encode_shared(&word) {
+            match to_hub::encode_shared(&message) {
                 Ok(encoded) => state.sending = Some(encoded.messages()),
                 Err(error) => {
-                    state.closed = Some(format!("a message cannot be sent: {error}"));
+                    state.closed = Some(format!("cannot encode a message for the hub: {error}"));
                     self.closed.notify_one();
                 }
             }
@@ -132,7 +127,7 @@ impl Outbox {
     }
 }
 
-/// The messages of an outbox, each made when the transport takes it.
+/// The request stream of an outbox. Each message is encoded only when the transport polls for it.
 #[derive(Debug)]
 pub(crate) struct Outgoing(pub(crate) Arc<Outbox>);
 
@@ -185,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_report_of_a_bundle_is_sent_and_words_keep_their_order() {
+    fn coalesces_reports_and_keeps_other_messages_in_order() {
         let outbox = Outbox::default();
         outbox.push(report("main/a", 1));
         outbox.push(ack(1));
@@ -199,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_of_one_word_are_not_parted() {
+    fn chunks_of_one_message_are_not_interleaved() {
         let outbox = Outbox::default();
         let bodies = vec![Digest::of(b"x"); 500];
         outbox.push(ToHub::Need { variants: Vec::new(), bodies: bodies.clone() });
@@ -216,15 +211,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_hub_that_does_not_listen_ends_the_session() {
+    async fn overflow_closes_the_session() {
         let outbox = Outbox::default();
         for generation in 0..limits::SPOKE_WORDS_MAX as u64 + 1 {
             outbox.push(ack(generation));
         }
-        assert!(outbox.closed().await.contains("does not take"));
+        assert!(outbox.closed().await.contains("send queue overflow"));
         let context = Context::from_waker(Waker::noop());
         assert_eq!(outbox.poll(&context), Poll::Ready(None));
         outbox.close("later");
-        assert!(outbox.closed().await.contains("does not take"));
+        assert!(outbox.closed().await.contains("send queue overflow"));
     }
 }

@@ -1,153 +1,220 @@
-//! When to try again, and where. Pure: randomness comes in as a number from 0 to 1.
+//! The task that keeps the spoke connected: it joins the hub, renews an expired certificate, runs a stream, and
+//! reconnects with backoff when the stream ends.
 
-use std::collections::VecDeque;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
-use proto_model::limits;
+use proto_model::delta::Refusal;
+use proto_model::token::JoinToken;
+use rustls::ClientConfig;
+use tokio::sync::{mpsc, watch};
+use tonic::Code;
+use tracing::{debug, info, warn};
 
-use crate::identity::store::is_same;
+use crate::backoff::Backoff;
+use crate::hub::addresses::Addresses;
+use crate::hub::channel::{self, chain};
+use crate::hub::connection::{HubEvent, SHUTTING_DOWN};
+use crate::hub::enroll::{self, EnrollError};
+use crate::hub::outbox::Outbox;
+use crate::hub::stream::{ConnectError, StreamEnd, SyncStream};
+use crate::hub::tls;
+use crate::identity::store::{Identity, Validity};
 
-/// Waits between tries to reach the hub: full jitter under a limit that doubles.
-#[derive(Debug, Default)]
-pub(crate) struct Backoff {
-    tries: u32,
-}
-
-impl Backoff {
-    /// How long to wait before the next try.
-    pub(crate) fn next(&mut self, dice: f64) -> Duration {
-        let most =
-            limits::RECONNECT_MILLIS_MIN.saturating_mul(1 << self.tries.min(16)).min(limits::RECONNECT_MILLIS_MAX);
-        self.tries = self.tries.saturating_add(1);
-        Duration::from_millis(most).mul_f64(dice.clamp(0.0, 1.0))
-    }
-
-    /// How long to wait where trying again soon cannot help.
-    pub(crate) fn slow(&mut self, dice: f64) -> Duration {
-        self.tries = 16;
-        Duration::from_millis(limits::RECONNECT_MILLIS_MAX).mul_f64(0.5 + dice.clamp(0.0, 1.0) / 2.0)
-    }
-
-    /// It worked: the next wait is short again.
-    pub(crate) fn reset(&mut self) {
-        self.tries = 0;
-    }
-
-    /// Whether this is the first try in a row.
-    pub(crate) fn is_first(&self) -> bool {
-        self.tries == 0
+impl From<EnrollError> for ConnectError {
+    fn from(error: EnrollError) -> Self {
+        let is_permanent = match &error {
+            EnrollError::Refused(status) => !matches!(
+                status.code(),
+                Code::Unavailable | Code::ResourceExhausted | Code::DeadlineExceeded | Code::Unknown
+            ),
+            EnrollError::Connect { .. } => false,
+            _ => true,
+        };
+        Self { reason: error.to_string(), is_permanent, is_expired: false }
     }
 }
 
-/// The addresses of a hub, one after another.
-#[derive(Debug)]
-pub(crate) struct Addresses {
-    known: VecDeque<String>,
-    preferred: VecDeque<String>,
+pub(crate) struct Reconnector {
+    identity: Identity,
+    token: Option<JoinToken>,
+    events: mpsc::Sender<HubEvent>,
+    /// Becomes true once the agent has loaded its ledger and can send Hello.
+    ready: watch::Receiver<bool>,
+    addresses: Addresses,
+    backoff: Backoff,
+    /// The hub considers the certificate expired, whatever the local clock says.
+    must_renew: bool,
+    /// The hub rejects our identity. Joining with a newer token may help.
+    must_join: bool,
+    /// The last attempt with the renewed certificate failed, so the next one uses the previous certificate.
+    renewed_cert_failed: bool,
+    /// The TLS configuration and the chain that it presents. Cached because it holds the TLS session tickets.
+    tls: Option<(String, Arc<ClientConfig>)>,
 }
 
-impl Addresses {
-    /// Begins at a random one, so that a fleet spreads over its replicas.
-    pub(crate) fn new(known: &[String], dice: f64) -> Self {
-        let mut known: VecDeque<String> = known.iter().cloned().collect();
-        if !known.is_empty() {
-            #[allow(
-                clippy::cast_possible_truncation,
-                clippy::cast_sign_loss,
-                clippy::cast_precision_loss,
-                reason = "a handful of addresses"
-            )]
-            let start = (known.len() as f64 * dice.clamp(0.0, 0.999)) as usize;
-            known.rotate_left(start);
-        }
-        Self { known, preferred: VecDeque::new() }
-    }
-
-    /// Where to try next; empty where nothing is known.
-    pub(crate) fn next(&mut self) -> String {
-        if let Some(address) = self.preferred.pop_front() {
-            return address;
-        }
-        let next = self.known.front().cloned().unwrap_or_default();
-        if !self.known.is_empty() {
-            self.known.rotate_left(1);
-        }
-        next
-    }
-
-    /// Stay with the address of the last `next`: it worked.
-    pub(crate) fn stay(&mut self, address: &str) {
-        if let Some(at) = self.known.iter().position(|one| one == address) {
-            self.known.rotate_left(at);
+impl Reconnector {
+    pub(crate) fn new(
+        identity: Identity,
+        token: Option<JoinToken>,
+        events: mpsc::Sender<HubEvent>,
+        ready: watch::Receiver<bool>,
+    ) -> Self {
+        let known = identity.enrollment().map(|enrollment| enrollment.addresses.clone());
+        let known = known.or_else(|| token.as_ref().map(|token| token.addresses.clone()));
+        Self {
+            addresses: Addresses::new(&known.unwrap_or_default(), rand::random()),
+            identity,
+            token,
+            events,
+            ready,
+            backoff: Backoff::default(),
+            must_renew: false,
+            must_join: false,
+            renewed_cert_failed: false,
+            tls: None,
         }
     }
 
-    /// The hub has these replicas now.
-    pub(crate) fn learn(&mut self, known: &[String]) {
-        if !is_same(self.known.make_contiguous(), known) {
-            self.known = known.iter().cloned().collect();
+    /// Runs until the event loop has stopped.
+    pub(crate) async fn run(mut self) {
+        while !self.events.is_closed() {
+            let address = self.addresses.next();
+            let (wait, reason) = match self.attempt(&address).await {
+                Ok(end) => {
+                    let reason = end.reason();
+                    (self.after_stream(end, &address), reason)
+                }
+                Err(error) => (self.after_failure(&error, &address), error.reason),
+            };
+            // Fails only if the event loop has stopped.
+            let _ = self.events.send(HubEvent::Error(format!("{address}: {reason}"))).await;
+            debug!(millis = wait.as_millis(), "waiting before reconnecting to the hub");
+            tokio::time::sleep(wait).await;
         }
     }
 
-    /// The hub asks to go to one of these; to any other than the present one where there is none.
-    pub(crate) fn prefer(&mut self, addresses: Vec<String>, present: &str) {
-        if addresses.is_empty() && self.known.front().is_some_and(|one| one == present) {
-            self.known.rotate_left(1);
+    async fn attempt(&mut self, address: &str) -> Result<StreamEnd, ConnectError> {
+        self.ensure_enrolled(address).await?;
+        if self.ready.wait_for(|ready| *ready).await.is_err() {
+            return Err(ConnectError::new(SHUTTING_DOWN));
         }
-        self.preferred = addresses
-            .into_iter()
-            .filter(|text| proto_model::token::is_address(text))
-            .take(limits::HUB_ADDRESSES_MAX)
-            .collect();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn waits_double_up_to_the_limit_and_begin_anew() {
-        let mut backoff = Backoff::default();
-        let max = Duration::from_millis(limits::RECONNECT_MILLIS_MAX);
-        let first = backoff.next(1.0);
-        assert_eq!(first, Duration::from_millis(limits::RECONNECT_MILLIS_MIN));
-        assert_eq!(backoff.next(1.0), first * 2);
-        assert_eq!(backoff.next(0.0), Duration::ZERO);
-        for _ in 0..40 {
-            backoff.next(0.5);
+        let (tls, validity) = self.tls()?;
+        let channel =
+            channel::connect(address, tls).await.map_err(|error| ConnectError::caused_by(&error, chain(&error)))?;
+        let outbox = Arc::new(Outbox::default());
+        if self.events.send(HubEvent::Connected(Arc::clone(&outbox))).await.is_err() {
+            return Err(ConnectError::new(SHUTTING_DOWN));
         }
-        assert_eq!(backoff.next(1.0), max);
-        backoff.reset();
-        assert_eq!(backoff.next(1.0), first);
-        assert!(backoff.slow(0.0) >= max / 2 && backoff.slow(1.0) <= max);
+        let (identity, events) = (&mut self.identity, &self.events);
+        let stream = SyncStream { identity, outbox: &outbox, events, validity, address };
+        let end = Box::pin(stream.run(channel)).await;
+        outbox.close("the stream is closed");
+        // Fails only if the event loop has stopped.
+        let _ = self.events.send(HubEvent::Disconnected).await;
+        end
     }
 
-    #[test]
-    fn addresses_are_tried_in_turn() {
-        let known = ["a:1".to_owned(), "b:1".to_owned(), "c:1".to_owned()];
-        let mut addresses = Addresses::new(&known, 0.5);
-        assert_eq!(addresses.next(), "b:1");
-        assert_eq!(addresses.next(), "c:1");
-        assert_eq!(addresses.next(), "a:1");
-        addresses.stay("a:1");
-        assert_eq!(addresses.next(), "a:1");
-        assert_eq!(Addresses::new(&[], 0.5).next(), "");
-        addresses.learn(&["c:1".to_owned(), "b:1".to_owned(), "a:1".to_owned()]);
-        assert_eq!(addresses.next(), "b:1", "the same, and so the turn");
-        addresses.learn(&["d:1".to_owned()]);
-        assert_eq!(addresses.next(), "d:1");
+    /// Joins the hub if the spoke has never joined or must join again. Otherwise renews an expired certificate.
+    async fn ensure_enrolled(&mut self, address: &str) -> Result<(), ConnectError> {
+        let wants_to_join = self.identity.enrollment().is_none() || self.must_join;
+        if let Some(token) = self.token.as_ref().filter(|_| wants_to_join) {
+            self.must_join = false;
+            enroll::join(&mut self.identity, token, address).await?;
+            self.tls = None;
+            info!(address, "joined the hub");
+            return Ok(());
+        }
+        let enrollment = self.identity.enrollment();
+        let newest = enrollment.map(|enrollment| enrollment.next.as_ref().unwrap_or(&enrollment.certificates));
+        let is_expired =
+            newest.and_then(|chain| Validity::of(chain)).is_none_or(|validity| validity.has_expired(SystemTime::now()));
+        if is_expired || self.must_renew {
+            self.must_renew = false;
+            if let Err(error) = enroll::renew(&mut self.identity, address).await {
+                self.must_join = self.has_new_token();
+                return Err(error.into());
+            }
+            self.tls = None;
+            info!("renewed the expired client certificate");
+        }
+        Ok(())
     }
 
-    #[test]
-    fn a_move_goes_where_it_says_or_elsewhere() {
-        let known = ["a:1".to_owned(), "b:1".to_owned()];
-        let mut addresses = Addresses::new(&known, 0.0);
-        addresses.prefer(vec!["c:1".into(), "no address".into()], "a:1");
-        assert_eq!(addresses.next(), "c:1");
-        assert_eq!(addresses.next(), "a:1");
-        addresses.stay("a:1");
-        addresses.prefer(vec![], "a:1");
-        assert_eq!(addresses.next(), "b:1");
+    fn has_new_token(&self) -> bool {
+        let joined_by = self.identity.enrollment().map(|enrollment| enrollment.token_id.as_str());
+        self.token.as_ref().is_some_and(|token| Some(token.id.as_str()) != joined_by)
+    }
+
+    fn tls(&mut self) -> Result<(Arc<ClientConfig>, Validity), ConnectError> {
+        let Some(enrollment) = self.identity.enrollment() else {
+            return Err(ConnectError::new("this spoke has not joined a hub yet"));
+        };
+        let next = enrollment.next.as_ref().filter(|_| !self.renewed_cert_failed);
+        let chain = next.unwrap_or(&enrollment.certificates);
+        let validity =
+            Validity::of(chain).ok_or_else(|| ConnectError::new("cannot parse the stored client certificate"))?;
+        if let Some((_, tls)) = self.tls.as_ref().filter(|(cached, _)| cached == chain) {
+            return Ok((Arc::clone(tls), validity));
+        }
+        let client_auth = Some((chain.as_str(), self.identity.key_der()));
+        let tls = tls::enrolled(&enrollment.roots, client_auth)
+            .map_err(|error| ConnectError::new(format!("cannot use the stored certificates: {error}")))?;
+        self.tls = Some((chain.clone(), Arc::clone(&tls)));
+        Ok((tls, validity))
+    }
+
+    /// Picks the next address after an established stream has ended, and returns the delay before reconnecting.
+    fn after_stream(&mut self, end: StreamEnd, address: &str) -> Duration {
+        self.renewed_cert_failed = false;
+        self.backoff.reset();
+        if let Some(enrollment) = self.identity.enrollment() {
+            self.addresses.update(&enrollment.addresses);
+        }
+        match end {
+            StreamEnd::Closed(reason) => {
+                info!(address, why = reason, "disconnected from the hub");
+                self.addresses.stay(address);
+                self.backoff.next(rand::random())
+            }
+            StreamEnd::Renewed => {
+                self.addresses.stay(address);
+                Duration::ZERO
+            }
+            StreamEnd::Redirected(addresses) => {
+                info!(address, "the hub redirected this spoke to another replica");
+                self.addresses.redirect(addresses, address);
+                self.backoff.next(rand::random())
+            }
+            StreamEnd::Refused(Refusal::Retry) => {
+                debug!(address, "the hub is busy; backing off");
+                self.backoff.next(0.5);
+                self.backoff.next(0.5);
+                self.backoff.next(rand::random())
+            }
+            StreamEnd::Refused(refusal) => {
+                warn!(address, "the hub closed the session: {}", refusal.message());
+                self.must_join = self.has_new_token() && matches!(refusal, Refusal::Revoked | Refusal::Removed);
+                if self.must_join {
+                    // Each token is used to join at most once, so a short delay cannot cause a tight loop.
+                    info!("joining the hub again with the new token");
+                    return self.backoff.next(rand::random());
+                }
+                self.backoff.slow(rand::random())
+            }
+        }
+    }
+
+    fn after_failure(&mut self, error: &ConnectError, address: &str) -> Duration {
+        // Warn about the first failure only, unless an operator has to act.
+        if self.backoff.is_first() || error.is_permanent {
+            warn!(address, "cannot connect to the hub: {}", error.reason);
+        } else {
+            debug!(address, "cannot connect to the hub: {}", error.reason);
+        }
+        self.must_renew |= error.is_expired;
+        self.renewed_cert_failed =
+            !self.renewed_cert_failed && self.identity.enrollment().is_some_and(|enrollment| enrollment.next.is_some());
+        if error.is_permanent { self.backoff.slow(rand::random()) } else { self.backoff.next(rand::random()) }
     }
 }

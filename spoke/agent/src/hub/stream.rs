@@ -1,5 +1,6 @@
-//! One stream to the hub, from Hello to its end.
+//! Runs one sync stream to the hub, from Hello until it ends, and renews the client certificate over it.
 
+use std::error::Error as StdError;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -15,99 +16,116 @@ use tonic::codec::Streaming;
 use tonic::transport::Channel;
 use tracing::info;
 
-use crate::hub::channel::chain;
-use crate::identity::store::{Identity, Validity};
-use crate::hub::connection::{Failed, LinkEvent};
+use crate::hub::channel::{chain, is_expired};
+use crate::hub::connection::{HubEvent, SHUTTING_DOWN};
 use crate::hub::outbox::{Outbox, Outgoing};
+use crate::identity::store::{Identity, Validity};
 
-/// How a stream ended that stood for a while.
+/// A failed attempt to establish a stream.
 #[derive(Debug)]
-pub(crate) enum End {
-    /// It was lost, or the hub or the machine ended it.
-    Over(String),
-    /// The hub refuses this spoke.
+pub(super) struct ConnectError {
+    pub(super) reason: String,
+    /// An early retry cannot succeed.
+    pub(super) is_permanent: bool,
+    /// Our certificate has expired by the hub's clock.
+    pub(super) is_expired: bool,
+}
+
+impl ConnectError {
+    pub(super) fn new(reason: impl Into<String>) -> Self {
+        Self { reason: reason.into(), is_permanent: false, is_expired: false }
+    }
+
+    pub(super) fn caused_by(error: &(dyn StdError + 'static), reason: String) -> Self {
+        Self { reason: reason, is_permanent: false, is_expired: is_expired(error) }
+    }
+}
+
+/// How an established stream ended.
+#[derive(Debug)]
+pub(super) enum StreamEnd {
+    /// The connection was lost, or the hub or the agent closed it.
+    Closed(String),
     Refused(Refusal),
-    /// The hub asks to go to one of these addresses, or any other.
-    Move(Vec<String>),
-    /// There is a new certificate to stand on.
+    /// The hub redirects to one of these addresses, or to any other replica if there are none.
+    Redirected(Vec<String>),
+    /// The certificate was renewed; the spoke reconnects to use it.
     Renewed,
 }
 
-impl End {
-    /// In words, for people.
-    pub(crate) fn why(&self) -> String {
+impl StreamEnd {
+    pub(super) fn reason(&self) -> String {
         match self {
-            Self::Over(why) => why.clone(),
-            Self::Refused(refusal) => format!("the hub ends the session: {}", refusal.message()),
-            Self::Move(_) => "the hub asked to attach to another replica".into(),
-            Self::Renewed => "the certificate was renewed".into(),
+            Self::Closed(reason) => reason.clone(),
+            Self::Refused(refusal) => format!("the hub closed the session: {}", refusal.message()),
+            Self::Redirected(_) => "the hub redirected this spoke to another replica".into(),
+            Self::Renewed => "reconnecting with the renewed certificate".into(),
         }
     }
 }
 
-/// When to ask for a new certificate. Pure.
+/// Schedules certificate renewal requests.
 #[derive(Debug)]
 struct Renewal {
     at: SystemTime,
 }
 
 impl Renewal {
-    /// Whether to ask now. Until it is answered, it is asked for again from time to time.
-    fn asks(&mut self, now: SystemTime) -> bool {
-        let asks = now >= self.at;
-        if asks {
+    /// Whether to request a certificate now. An unanswered request is repeated periodically.
+    fn take_due(&mut self, now: SystemTime) -> bool {
+        let is_due = now >= self.at;
+        if is_due {
             self.at = now + Duration::from_secs(limits::RENEWAL_RETRY_SECS);
         }
-        asks
+        is_due
     }
 }
 
-/// A stream that is being kept.
-pub(crate) struct Stream<'a> {
-    pub(crate) identity: &'a mut Identity,
-    pub(crate) outbox: &'a Arc<Outbox>,
-    pub(crate) events: &'a mpsc::Sender<LinkEvent>,
-    /// The certificate that the connection stands on.
-    pub(crate) validity: Validity,
-    pub(crate) address: &'a str,
+pub(super) struct SyncStream<'a> {
+    pub(super) identity: &'a mut Identity,
+    pub(super) outbox: &'a Arc<Outbox>,
+    pub(super) events: &'a mpsc::Sender<HubEvent>,
+    /// Validity of the certificate that this connection uses.
+    pub(super) validity: Validity,
+    pub(super) address: &'a str,
 }
 
-impl Stream<'_> {
-    /// Keeps it until it ends. `Ok` once the hub has said welcome, `Err` where it never did.
-    pub(crate) async fn keep(mut self, channel: Channel) -> Result<End, Failed> {
-        let patience = Instant::now() + Duration::from_secs(limits::WELCOME_SECS_MAX);
+impl SyncStream<'_> {
+    /// Runs the stream until it ends. Ending before the hub's Welcome is an error.
+    pub(super) async fn run(mut self, channel: Channel) -> Result<StreamEnd, ConnectError> {
+        let welcome_deadline = Instant::now() + Duration::from_secs(limits::WELCOME_SECS_MAX);
         let mut messages = tokio::select! {
             opened = open(channel, self.outbox) => opened?,
-            why = self.outbox.closed() => return Err(Failed::plain(why)),
-            () = sleep_until(patience) => return Err(silent()),
+            why = self.outbox.closed() => return Err(ConnectError::new(why)),
+            () = sleep_until(welcome_deadline) => return Err(welcome_timeout()),
         };
         let mut reader = Reader::default();
         let mut renewal = Renewal { at: self.validity.renew_at(rand::random()) };
-        let mut is_welcome = false;
+        let mut is_established = false;
         let mut tick = Instant::now();
         loop {
             let message = tokio::select! {
-                why = self.outbox.closed() => return over(is_welcome, why),
-                () = sleep_until(patience), if !is_welcome => return Err(silent()),
-                // Short sleeps: a timer over days would miss a machine that slept.
-                () = sleep_until(tick), if is_welcome => {
+                why = self.outbox.closed() => return closed(is_established, why),
+                () = sleep_until(welcome_deadline), if !is_established => return Err(welcome_timeout()),
+                // Check every minute: one timer over days would not count the time that the machine is suspended.
+                () = sleep_until(tick), if is_established => {
                     tick = Instant::now() + Duration::from_secs(60);
                     self.renew(&mut renewal);
                     continue;
                 }
                 message = messages.message() => message,
             };
-            let heard = match message {
+            let decoded = match message {
                 Ok(Some(message)) => reader.accept(message),
-                Ok(None) => return over(is_welcome, "the hub ended the stream".into()),
-                Err(status) if is_welcome => return Ok(End::Over(why(&status))),
-                Err(status) => return Err(Failed::of(&status, why(&status))),
+                Ok(None) => return closed(is_established, "the hub closed the stream".into()),
+                Err(status) if is_established => return Ok(StreamEnd::Closed(status_reason(&status))),
+                Err(status) => return Err(ConnectError::caused_by(&status, status_reason(&status))),
             };
-            match heard.map_err(|error| unreadable(&error))? {
+            match decoded.map_err(|error| decode_error(&error))? {
                 None => {}
-                Some(FromHub::Move(addresses)) => return Ok(End::Move(addresses)),
-                Some(FromHub::Word(word)) => {
-                    if let Some(end) = self.hear(word, &mut is_welcome).await? {
+                Some(FromHub::Redirected(addresses)) => return Ok(StreamEnd::Redirected(addresses)),
+                Some(FromHub::Word(message)) => {
+                    if let Some(end) = self.handle_message(message, &mut is_established).await? {
                         return Ok(end);
                     }
                 }
@@ -115,76 +133,83 @@ impl Stream<'_> {
         }
     }
 
-    async fn hear(&mut self, word: ToSpoke, is_welcome: &mut bool) -> Result<Option<End>, Failed> {
-        let refusal = match &word {
-            ToSpoke::Certificate(pem) => return self.take(pem).map(Some),
+    async fn handle_message(
+        &mut self,
+        message: ToSpoke,
+        is_established: &mut bool,
+    ) -> Result<Option<StreamEnd>, ConnectError> {
+        let refusal = match &message {
+            ToSpoke::Certificate(pem) => return self.store_certificate(pem).map(Some),
             ToSpoke::Welcome { addresses, .. } => {
-                *is_welcome = true;
-                self.identity.learn(addresses).map_err(|error| Failed::plain(error.to_string()))?;
-                info!(address = self.address, "attached to the hub");
-                // This stream stands on the newest certificate, or it was the only one.
-                if self.stands_on_next() {
-                    self.identity.promote().map_err(|error| Failed::plain(error.to_string()))?;
+                *is_established = true;
+                self.identity.update_addresses(addresses).map_err(|error| ConnectError::new(error.to_string()))?;
+                info!(address = self.address, "connected to the hub");
+                // The hub has accepted this connection's certificate. If that is the renewed one, drop the previous
+                // one.
+                if self.uses_renewed_certificate() {
+                    self.identity.promote_renewed().map_err(|error| ConnectError::new(error.to_string()))?;
                 }
                 None
             }
-            ToSpoke::Refused(refusal) => Some(End::Refused(*refusal)),
+            ToSpoke::Refused(refusal) => Some(StreamEnd::Refused(*refusal)),
             _ => None,
         };
-        if self.events.send(LinkEvent::Word(word)).await.is_err() {
-            return Ok(Some(End::Over("this spoke ends".into())));
+        if self.events.send(HubEvent::Message(message)).await.is_err() {
+            return Ok(Some(StreamEnd::Closed(SHUTTING_DOWN.into())));
         }
         Ok(refusal)
     }
 
-    fn stands_on_next(&self) -> bool {
-        let next = self.identity.enrolment().and_then(|held| held.next.as_deref());
+    fn uses_renewed_certificate(&self) -> bool {
+        let next = self.identity.enrollment().and_then(|enrollment| enrollment.next.as_deref());
         next.and_then(Validity::of) == Some(self.validity)
     }
 
     fn renew(&self, renewal: &mut Renewal) {
-        if renewal.asks(SystemTime::now()) {
-            match self.identity.request() {
+        if renewal.take_due(SystemTime::now()) {
+            match self.identity.signing_request() {
                 Ok(request) => self.outbox.push(ToHub::Renew(request.into())),
                 Err(error) => {
-                    tracing::error!(%error, "no certificate signing request could be made")
+                    tracing::error!(%error, "cannot create a certificate signing request")
                 }
             }
         }
     }
 
-    fn take(&mut self, pem: &[u8]) -> Result<End, Failed> {
+    fn store_certificate(&mut self, pem: &[u8]) -> Result<StreamEnd, ConnectError> {
         let chain = String::from_utf8(pem.to_vec()).unwrap_or_default();
-        let validity = Validity::of(&chain).filter(|one| !one.has_ended(SystemTime::now()));
+        let validity = Validity::of(&chain).filter(|one| !one.has_expired(SystemTime::now()));
         if validity.is_none() || !self.identity.owns(&chain) {
-            return Err(Failed::plain("the hub sent a certificate that is of no use here"));
+            return Err(ConnectError::new(
+                "the hub sent a certificate that is invalid, expired or not for this spoke's key",
+            ));
         }
-        self.identity.keep_next(chain).map_err(|error| Failed::plain(error.to_string()))?;
-        info!("the certificate was renewed");
-        Ok(End::Renewed)
+        self.identity.save_renewed(chain).map_err(|error| ConnectError::new(error.to_string()))?;
+        info!("renewed the client certificate");
+        Ok(StreamEnd::Renewed)
     }
 }
 
-async fn open(channel: Channel, outbox: &Arc<Outbox>) -> Result<Streaming<proto_wire::sync::HubMessage>, Failed> {
+async fn open(channel: Channel, outbox: &Arc<Outbox>) -> Result<Streaming<proto_wire::sync::HubMessage>, ConnectError> {
     let mut client = SyncClient::new(channel).max_decoding_message_size(limits::SYNC_MESSAGE_BYTES_MAX);
     let opened = client.connect(Outgoing(Arc::clone(outbox))).await;
-    opened.map(tonic::Response::into_inner).map_err(|status| Failed::of(&status, why(&status)))
+    opened.map(tonic::Response::into_inner).map_err(|status| ConnectError::caused_by(&status, status_reason(&status)))
 }
 
-fn over(is_welcome: bool, why: String) -> Result<End, Failed> {
-    if is_welcome { Ok(End::Over(why)) } else { Err(Failed::plain(why)) }
+fn closed(is_established: bool, reason: String) -> Result<StreamEnd, ConnectError> {
+    if is_established { Ok(StreamEnd::Closed(reason)) } else { Err(ConnectError::new(reason)) }
 }
 
-fn silent() -> Failed {
-    Failed::plain("the hub does not answer")
+fn welcome_timeout() -> ConnectError {
+    ConnectError::new("timed out waiting for the hub to accept the stream")
 }
 
-fn unreadable(error: &WireError) -> Failed {
-    Failed::plain(format!("what the hub says is not understood: {error}"))
+fn decode_error(error: &WireError) -> ConnectError {
+    ConnectError::new(format!("cannot decode a message from the hub: {error}"))
 }
 
-fn why(status: &Status) -> String {
-    let cause = std::error::Error::source(status).map(chain);
+fn status_reason(status: &Status) -> String {
+    let cause = StdError::source(status).map(chain);
     match cause {
         Some(cause) if status.message().is_empty() => cause,
         Some(cause) if !status.message().contains(&cause) => {
@@ -199,12 +224,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_renewal_is_asked_for_again_but_not_at_once() {
+    fn renewal_request_is_repeated_after_a_delay() {
         let second = |n| SystemTime::UNIX_EPOCH + Duration::from_secs(n);
         let mut renewal = Renewal { at: second(1000) };
-        assert!(!renewal.asks(second(999)));
-        assert!(renewal.asks(second(1001)));
-        assert!(!renewal.asks(second(1000 + limits::RENEWAL_RETRY_SECS)));
-        assert!(renewal.asks(second(1001 + limits::RENEWAL_RETRY_SECS)));
+        assert!(!renewal.take_due(second(999)));
+        assert!(renewal.take_due(second(1001)));
+        assert!(!renewal.take_due(second(1000 + limits::RENEWAL_RETRY_SECS)));
+        assert!(renewal.take_due(second(1001 + limits::RENEWAL_RETRY_SECS)));
     }
 }

@@ -1,4 +1,5 @@
-//! Whom the spoke trusts: the hub's CA, and while it joins the one CA whose digest its token has.
+//! TLS client configurations. An enrolled spoke trusts the hub's stored CAs; a joining spoke trusts only the CA whose
+//! digest is in its token.
 
 use std::sync::Arc;
 
@@ -23,13 +24,10 @@ fn finish(mut config: ClientConfig) -> Arc<ClientConfig> {
     Arc::new(config)
 }
 
-/// For joining: trusts exactly the CA of this digest, which the server presents.
-///
-/// # Errors
-/// TLS 1.3 is not to be had.
+/// Configuration for joining: trusts only the CA with this digest, which the server must include in its chain.
 pub(crate) fn joining(ca: Digest) -> Result<Arc<ClientConfig>, Error> {
     let provider = provider();
-    let verifier = Arc::new(Pinned { ca, provider: Arc::clone(&provider) });
+    let verifier = Arc::new(PinnedCaVerifier { ca, provider: Arc::clone(&provider) });
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
@@ -38,12 +36,9 @@ pub(crate) fn joining(ca: Digest) -> Result<Arc<ClientConfig>, Error> {
     Ok(finish(config))
 }
 
-/// For an enrolled spoke: trusts the CAs in `roots`, PEM. Presents `chain`, PEM, with its key
-/// (PKCS#8 DER), or nothing where there is none.
-///
-/// # Errors
-/// A certificate or the key does not read.
-pub(crate) fn enrolled(roots: &str, own: Option<(&str, Vec<u8>)>) -> Result<Arc<ClientConfig>, Error> {
+/// Configuration for an enrolled spoke: trusts the CAs in `roots` (PEM). `client_auth` is the certificate chain (PEM)
+/// and key (PKCS#8 DER) to present, if any.
+pub(crate) fn enrolled(roots: &str, client_auth: Option<(&str, Vec<u8>)>) -> Result<Arc<ClientConfig>, Error> {
     let mut store = RootCertStore::empty();
     for root in certificates(roots) {
         store.add(root)?;
@@ -55,7 +50,7 @@ pub(crate) fn enrolled(roots: &str, own: Option<(&str, Vec<u8>)>) -> Result<Arc<
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_webpki_verifier(verifier);
-    Ok(finish(match own {
+    Ok(finish(match client_auth {
         None => builder.with_no_client_auth(),
         Some((chain, key)) => {
             let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key));
@@ -64,23 +59,23 @@ pub(crate) fn enrolled(roots: &str, own: Option<(&str, Vec<u8>)>) -> Result<Arc<
     }))
 }
 
-/// Accepts a server whose chain holds the CA of one digest, and is signed by it.
+/// Accepts a server whose chain contains the CA with the pinned digest and is signed by that CA.
 #[derive(Debug)]
-struct Pinned {
+struct PinnedCaVerifier {
     ca: Digest,
     provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for Pinned {
+impl ServerCertVerifier for PinnedCaVerifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let ca = others
+        let ca = intermediates
             .iter()
             .find(|one| Digest::of(one) == self.ca)
             .ok_or(Error::InvalidCertificate(CertificateError::UnknownIssuer))?;
@@ -88,7 +83,7 @@ impl ServerCertVerifier for Pinned {
         roots.add(ca.clone().into_owned())?;
         let leaf = ParsedCertificate::try_from(leaf)?;
         let algorithms = self.provider.signature_verification_algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&leaf, &roots, others, now, algorithms)?;
+        verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, now, algorithms)?;
         verify_server_name(&leaf, name)?;
         Ok(ServerCertVerified::assertion())
     }
@@ -99,7 +94,7 @@ impl ServerCertVerifier for Pinned {
         _leaf: &CertificateDer<'_>,
         _signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::General("TLS 1.2 is not spoken here".into()))
+        Err(Error::General("TLS 1.2 is not supported".into()))
     }
 
     fn verify_tls13_signature(
@@ -149,25 +144,25 @@ mod tests {
     fn verify(
         pinned: &CertificateDer<'_>,
         leaf: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
     ) -> Result<(), Error> {
-        let verifier = Pinned { ca: Digest::of(pinned), provider: provider() };
+        let verifier = PinnedCaVerifier { ca: Digest::of(pinned), provider: provider() };
         let name = ServerName::try_from(SERVER_NAME).unwrap();
-        verifier.verify_server_cert(leaf, others, &name, &[], UnixTime::now()).map(|_| ())
+        verifier.verify_server_cert(leaf, intermediates, &name, &[], UnixTime::now()).map(|_| ())
     }
 
     #[test]
-    fn only_the_ca_of_the_token_is_trusted() {
+    fn trusts_only_the_ca_pinned_by_the_token() {
         let (ours, other) = (hub(), hub());
         let server = ExtendedKeyUsagePurpose::ServerAuth;
         let good = leaf(&ours, SERVER_NAME, server.clone());
         assert!(verify(&ours.ca, &good, std::slice::from_ref(&ours.ca)).is_ok());
-        // The CA must be shown, must have signed, and must be the token's.
+        // The CA must be in the chain, must have signed the leaf, and must match the token.
         assert!(verify(&ours.ca, &good, &[]).is_err());
         let foreign = leaf(&other, SERVER_NAME, server.clone());
         assert!(verify(&ours.ca, &foreign, &[ours.ca.clone(), other.ca.clone()]).is_err());
         assert!(verify(&ours.ca, &foreign, std::slice::from_ref(&other.ca)).is_err());
-        // A spoke of the same hub is no hub.
+        // Another spoke's certificate cannot pass as the hub's.
         let spoke = leaf(&ours, SERVER_NAME, ExtendedKeyUsagePurpose::ClientAuth);
         assert!(verify(&ours.ca, &spoke, std::slice::from_ref(&ours.ca)).is_err());
         let named = leaf(&ours, "elsewhere", server);

@@ -1,5 +1,4 @@
-//! DESCRIBE
+//! The spoke's private key and certificates, and the state directory that holds them.
 
 pub(crate) mod state_dir;
-pub(crate) mod enroll;
 pub(crate) mod store;

@@ -1,62 +1,44 @@
-//! The spoke's own directory: one process at a time, files written whole or not at all.
+//! The spoke's state directory: locked by one process at a time, with atomic file writes.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-/// Why the directory cannot be used.
+/// The state directory or its content cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DirError {
-    /// Another process holds it.
-    #[error("{0} is in use by another drover-spoke: give each its own --dir")]
+    #[error("{0} is locked by another drover-spoke process; give each spoke its own --dir")]
     InUse(PathBuf),
-    /// Reading or writing failed.
     #[error("{path}: {source}")]
-    File {
-        /// Which file.
+    File { path: PathBuf, source: io::Error },
+    #[error("{path} is corrupt ({reason}); delete it and join again with a new token")]
+    Corrupt {
         path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
-    /// A file was changed by another hand.
-    #[error("{path} is damaged ({reason}): remove it and join again with a new token")]
-    Damaged {
-        /// Which file.
-        path: PathBuf,
-        /// What is wrong. Never content.
+        /// Never includes file content.
         reason: String,
     },
-    /// Enrolled under another name.
-    #[error("{dir} belongs to cluster {found}, not {wanted}: give each cluster its own --dir")]
-    OtherCluster {
-        /// The directory.
-        dir: PathBuf,
-        /// Whose it is.
-        found: String,
-        /// What was asked for.
-        wanted: String,
-    },
-    /// Enrolled with another hub than the token's.
-    #[error("{0} is enrolled with another hub than the token's: use an empty --dir to join that hub")]
+    #[error("{dir} belongs to cluster {found}, not {wanted}; give each cluster its own --dir")]
+    OtherCluster { dir: PathBuf, found: String, wanted: String },
+    #[error(
+        "{0} is enrolled with a different hub than the one that issued the token; use an empty --dir to join that hub"
+    )]
     OtherHub(PathBuf),
-    /// Not enrolled, and no token.
-    #[error("{0} holds no enrolment: give a --token, made with `drover cluster join-token`")]
+    #[error("{0} is not enrolled with a hub; pass a --token created with `drover cluster join-token`")]
     NoToken(PathBuf),
-    /// The system gave no key.
-    #[error("the system gave no key: {0}")]
+    #[error("cannot generate a key or signing request: {0}")]
     Key(#[from] rcgen::Error),
 }
 
-/// The directory, held by this process until it is dropped.
+/// Holds the directory's lock until dropped.
 #[derive(Debug)]
-pub(crate) struct Dir {
+pub(crate) struct StateDir {
     path: PathBuf,
     _lock: File,
 }
 
-impl Dir {
-    /// Makes the directory where it is missing, and takes it.
+impl StateDir {
+    /// Creates the directory if necessary and locks it.
     pub(crate) fn open(path: &Path) -> Result<Self, DirError> {
         let file = |source| DirError::File { path: path.to_owned(), source };
         fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(file)?;
@@ -79,7 +61,7 @@ impl Dir {
         &self.path
     }
 
-    /// A file's bytes; `None` where there is none.
+    /// Returns `None` if the file does not exist.
     pub(crate) fn read(&self, name: &str) -> Result<Option<Vec<u8>>, DirError> {
         let path = self.path.join(name);
         match fs::read(&path) {
@@ -89,25 +71,24 @@ impl Dir {
         }
     }
 
-    /// Writes a file for this user alone: afterwards it is durable, or as it was before.
+    /// Writes a file atomically and durably, readable only by the owner.
     pub(crate) fn write(&self, name: &str, bytes: &[u8]) -> Result<(), DirError> {
         let path = self.path.join(name);
-        let fresh = self.path.join(format!("{name}.new"));
-        self.replace(&fresh, &path, bytes).map_err(|source| DirError::File { path, source })
+        let temp_path = self.path.join(format!("{name}.new"));
+        self.replace(&temp_path, &path, bytes).map_err(|source| DirError::File { path, source })
     }
 
-    fn replace(&self, fresh: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    fn replace(&self, temp_path: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let mut options = OpenOptions::new();
-        let mut file = options.create(true).truncate(true).write(true).mode(0o600).open(fresh)?;
+        let mut file = options.create(true).truncate(true).write(true).mode(0o600).open(temp_path)?;
         file.write_all(bytes)?;
         file.sync_all()?;
-        fs::rename(fresh, path)?;
+        fs::rename(temp_path, path)?;
         File::open(&self.path)?.sync_all()
     }
 
-    /// An error about a file that does not read.
-    pub(crate) fn damaged(&self, name: &str, reason: impl Into<String>) -> DirError {
-        DirError::Damaged { path: self.path.join(name), reason: reason.into() }
+    pub(crate) fn corrupt(&self, name: &str, reason: impl Into<String>) -> DirError {
+        DirError::Corrupt { path: self.path.join(name), reason: reason.into() }
     }
 }
 
@@ -120,19 +101,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_process_at_a_time() {
+    fn only_one_process_can_lock_the_directory() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("spoke");
-        let dir = Dir::open(&path).unwrap();
-        assert!(matches!(Dir::open(&path), Err(DirError::InUse(_))));
+        let dir = StateDir::open(&path).unwrap();
+        assert!(matches!(StateDir::open(&path), Err(DirError::InUse(_))));
         drop(dir);
-        assert!(Dir::open(&path).is_ok());
+        assert!(StateDir::open(&path).is_ok());
     }
 
     #[test]
-    fn files_are_private_and_replaced_whole() {
+    fn files_are_private_and_replaced_atomically() {
         let root = tempfile::tempdir().unwrap();
-        let dir = Dir::open(&root.path().join("spoke")).unwrap();
+        let dir = StateDir::open(&root.path().join("spoke")).unwrap();
         assert!(dir.read("a").unwrap().is_none());
         dir.write("a", b"one").unwrap();
         dir.write("a", b"two").unwrap();

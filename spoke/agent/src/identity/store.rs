@@ -1,4 +1,4 @@
-//! Who this spoke is: its key, its certificates, and the hub that gave them.
+//! Stores the spoke's identity: its private key, its certificates and the hub that issued them.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,89 +10,87 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde::{Deserialize, Serialize};
 
-use crate::identity::state_dir::{Dir, DirError};
+use crate::identity::state_dir::{DirError, StateDir};
 
 const KEY_FILE: &str = "key.pem";
-const ENROLMENT_FILE: &str = "enrolment.json";
+const ENROLLMENT_FILE: &str = "enrolment.json";
 const HOLDER_FILE: &str = "holder";
 
-/// What joining gave. One file, so that it is there whole or not at all.
+/// The result of joining a hub. Stored as one file, so that it is written atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct Enrolment {
-    /// The name of the cluster.
+pub(crate) struct Enrollment {
     pub(crate) cluster: String,
-    /// The hub.
     pub(crate) hub_id: String,
-    /// Which cluster of that name this is.
+    /// Distinguishes clusters that have had the same name.
     pub(crate) incarnation: u64,
-    /// Where replicas listen.
+    /// Addresses of the hub's replicas.
     pub(crate) addresses: Vec<String>,
     /// PEM, leaf first.
     pub(crate) certificates: String,
-    /// A renewed chain that no stream has stood on yet, PEM.
+    /// A renewed chain (PEM) that the hub has not yet accepted on a stream.
     pub(crate) next: Option<String>,
     /// The CAs to trust, PEM.
     pub(crate) roots: String,
-    /// Id of the token by which it joined.
+    /// Id of the token that the spoke joined with.
     pub(crate) token_id: String,
 }
 
-/// The spoke's key and, once it has joined, its enrolment.
+/// The spoke's key and, once it has joined, its enrollment.
 #[derive(Debug)]
 pub(crate) struct Identity {
-    dir: Dir,
+    dir: StateDir,
     cluster: String,
     key: KeyPair,
-    enrolment: Option<Enrolment>,
+    enrollment: Option<Enrollment>,
 }
 
 impl Identity {
-    /// Reads what the directory holds. A key is made, and durable, before anything is asked of a
-    /// hub: a crash while joining leaves the key with which to ask again.
-    pub(crate) fn open(dir: Dir, cluster: &str, token: Option<&JoinToken>) -> Result<Self, DirError> {
+    /// Loads the identity. A missing key is generated and stored before any request to a hub, so that a spoke that
+    /// crashes while joining can retry with the same key.
+    pub(crate) fn open(dir: StateDir, cluster: &str, token: Option<&JoinToken>) -> Result<Self, DirError> {
         let key = match dir.read(KEY_FILE)? {
             Some(pem) => String::from_utf8(pem)
                 .ok()
                 .and_then(|pem| KeyPair::from_pem(&pem).ok())
-                .ok_or_else(|| dir.damaged(KEY_FILE, "it holds no private key"))?,
+                .ok_or_else(|| dir.corrupt(KEY_FILE, "no valid private key"))?,
             None => {
                 let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
                 dir.write(KEY_FILE, key.serialize_pem().as_bytes())?;
                 key
             }
         };
-        let enrolment = match dir.read(ENROLMENT_FILE)? {
+        let enrollment = match dir.read(ENROLLMENT_FILE)? {
             Some(bytes) => Some(
-                serde_json::from_slice::<Enrolment>(&bytes)
-                    .map_err(|error| dir.damaged(ENROLMENT_FILE, error.to_string()))?,
+                serde_json::from_slice::<Enrollment>(&bytes)
+                    .map_err(|error| dir.corrupt(ENROLLMENT_FILE, error.to_string()))?,
             ),
             None => None,
         };
-        let mut identity = Self { dir, cluster: cluster.to_owned(), key, enrolment };
-        identity.take_token(token)?;
+        let mut identity = Self { dir, cluster: cluster.to_owned(), key, enrollment };
+        identity.apply_token(token)?;
         Ok(identity)
     }
 
-    // A token of the same hub brings its present addresses.
-    fn take_token(&mut self, token: Option<&JoinToken>) -> Result<(), DirError> {
+    /// Checks the token and cluster name against the enrollment. A token from the same hub adds its addresses.
+    fn apply_token(&mut self, token: Option<&JoinToken>) -> Result<(), DirError> {
         let dir = || self.dir.path().to_owned();
-        let Some(mut enrolment) = self.enrolment.clone() else {
+        let Some(mut enrollment) = self.enrollment.clone() else {
             return if token.is_some() { Ok(()) } else { Err(DirError::NoToken(dir())) };
         };
-        if enrolment.cluster != self.cluster {
-            let (found, wanted) = (enrolment.cluster, self.cluster.clone());
+        if enrollment.cluster != self.cluster {
+            let (found, wanted) = (enrollment.cluster, self.cluster.clone());
             return Err(DirError::OtherCluster { dir: dir(), found, wanted });
         }
         let Some(token) = token else { return Ok(()) };
-        if !certificates(&enrolment.roots).iter().any(|root| Digest::of(root) == token.ca) {
+        if !certificates(&enrollment.roots).iter().any(|root| Digest::of(root) == token.ca) {
             return Err(DirError::OtherHub(dir()));
         }
-        // Those that the hub told since are as good.
-        if let Some(more) = missing(&enrolment.addresses, &token.addresses) {
-            enrolment.addresses.splice(0..0, more);
-            enrolment.addresses.truncate(limits::HUB_ADDRESSES_MAX);
-            self.save(enrolment)?;
+        // Keep the addresses learned from the hub as well.
+        if let Some(more) = missing(&enrollment.addresses, &token.addresses) {
+            enrollment.addresses.splice(0..0, more);
+            enrollment.addresses.truncate(limits::HUB_ADDRESSES_MAX);
+            self.save(enrollment)?;
         }
         Ok(())
     }
@@ -101,46 +99,45 @@ impl Identity {
         &self.cluster
     }
 
-    pub(crate) fn enrolment(&self) -> Option<&Enrolment> {
-        self.enrolment.as_ref()
+    pub(crate) fn enrollment(&self) -> Option<&Enrollment> {
+        self.enrollment.as_ref()
     }
 
-    /// Makes an enrolment durable, instead of any before.
-    pub(crate) fn save(&mut self, enrolment: Enrolment) -> Result<(), DirError> {
-        let bytes = serde_json::to_vec_pretty(&enrolment)
-            .map_err(|error| self.dir.damaged(ENROLMENT_FILE, error.to_string()))?;
-        self.dir.write(ENROLMENT_FILE, &bytes)?;
-        self.enrolment = Some(enrolment);
+    pub(crate) fn save(&mut self, enrollment: Enrollment) -> Result<(), DirError> {
+        let bytes = serde_json::to_vec_pretty(&enrollment)
+            .map_err(|error| self.dir.corrupt(ENROLLMENT_FILE, error.to_string()))?;
+        self.dir.write(ENROLLMENT_FILE, &bytes)?;
+        self.enrollment = Some(enrollment);
         Ok(())
     }
 
-    /// Keeps where the replicas of the hub are now.
-    pub(crate) fn learn(&mut self, addresses: &[String]) -> Result<(), DirError> {
+    /// Stores the current addresses of the hub's replicas.
+    pub(crate) fn update_addresses(&mut self, addresses: &[String]) -> Result<(), DirError> {
         let addresses = addresses.iter().filter(|text| is_address(text)).take(limits::HUB_ADDRESSES_MAX);
         let addresses: Vec<String> = addresses.cloned().collect();
-        match self.enrolment.clone() {
-            // Each replica names itself first.
-            Some(held) if !addresses.is_empty() && !is_same(&held.addresses, &addresses) => {
-                self.save(Enrolment { addresses, ..held })
+        match self.enrollment.clone() {
+            // Ignore the order: each replica lists itself first.
+            Some(current) if !addresses.is_empty() && !same_addresses(&current.addresses, &addresses) => {
+                self.save(Enrollment { addresses, ..current })
             }
             _ => Ok(()),
         }
     }
 
-    /// Keeps a renewed chain beside the present one, until a stream has stood on it.
-    pub(crate) fn keep_next(&mut self, chain: String) -> Result<(), DirError> {
-        match self.enrolment.clone() {
-            Some(enrolment) => self.save(Enrolment { next: Some(chain), ..enrolment }),
+    /// Stores a renewed chain next to the current one, which is kept until the hub has accepted the new one.
+    pub(crate) fn save_renewed(&mut self, chain: String) -> Result<(), DirError> {
+        match self.enrollment.clone() {
+            Some(enrollment) => self.save(Enrollment { next: Some(chain), ..enrollment }),
             None => Ok(()),
         }
     }
 
-    /// A stream stood on the renewed chain: the one before is of no more use.
-    pub(crate) fn promote(&mut self) -> Result<(), DirError> {
-        match self.enrolment.clone() {
-            Some(Enrolment { next: Some(certificates), .. }) => {
-                let Some(enrolment) = self.enrolment.clone() else { return Ok(()) };
-                self.save(Enrolment { certificates, next: None, ..enrolment })
+    /// Replaces the current chain with the renewed one, after the hub has accepted it on a stream.
+    pub(crate) fn promote_renewed(&mut self) -> Result<(), DirError> {
+        match self.enrollment.clone() {
+            Some(Enrollment { next: Some(certificates), .. }) => {
+                let Some(enrollment) = self.enrollment.clone() else { return Ok(()) };
+                self.save(Enrollment { certificates, next: None, ..enrollment })
             }
             _ => Ok(()),
         }
@@ -152,14 +149,14 @@ impl Identity {
     }
 
     /// A certificate signing request, PEM.
-    pub(crate) fn request(&self) -> Result<String, rcgen::Error> {
+    pub(crate) fn signing_request(&self) -> Result<String, rcgen::Error> {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, self.cluster.as_str());
         params.serialize_request(&self.key)?.pem()
     }
 
-    /// Whether a chain is for this spoke's own key.
+    /// Whether the chain's leaf certifies this spoke's key.
     pub(crate) fn owns(&self, chain: &str) -> bool {
         certificates(chain).first().is_some_and(|leaf| {
             x509_parser::parse_x509_certificate(leaf)
@@ -167,14 +164,13 @@ impl Identity {
         })
     }
 
-    /// The name under which this spoke holds the Lease of its cluster: the same after a restart,
-    /// another one for another directory.
+    /// The `holderIdentity` for the cluster's Lease. It survives restarts and is unique to the state directory.
     pub(crate) fn holder(&self) -> Result<String, DirError> {
         if let Some(bytes) = self.dir.read(HOLDER_FILE)? {
             return String::from_utf8(bytes)
                 .ok()
                 .filter(|text| name::check_label("holder", text, 80).is_ok())
-                .ok_or_else(|| self.dir.damaged(HOLDER_FILE, "it holds no name"));
+                .ok_or_else(|| self.dir.corrupt(HOLDER_FILE, "not a valid lease holder name"));
         }
         let holder = format!("{}-{:016x}", self.cluster, rand::rng().random::<u64>());
         self.dir.write(HOLDER_FILE, holder.as_bytes())?;
@@ -182,23 +178,22 @@ impl Identity {
     }
 }
 
-/// Those of `wanted` that are not known; `None` where all are.
+/// The addresses in `wanted` that are not in `known`, or `None` if there are none.
 fn missing(known: &[String], wanted: &[String]) -> Option<Vec<String>> {
     let missing: Vec<String> = wanted.iter().filter(|address| !known.contains(address)).cloned().collect();
     (!missing.is_empty()).then_some(missing)
 }
 
-/// Whether two lists hold the same, in whatever order.
-pub(crate) fn is_same(one: &[String], other: &[String]) -> bool {
+pub(crate) fn same_addresses(one: &[String], other: &[String]) -> bool {
     one.len() == other.len() && one.iter().all(|address| other.contains(address))
 }
 
-/// The certificates of a PEM text; none where it does not read.
+/// Parses PEM certificates. Returns an empty list if the text is malformed.
 pub(crate) fn certificates(pem: &str) -> Vec<CertificateDer<'static>> {
     CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().unwrap_or_default()
 }
 
-/// From when to when a chain's leaf is valid.
+/// The validity period of a chain's leaf certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Validity {
     pub(crate) not_before: SystemTime,
@@ -206,7 +201,7 @@ pub(crate) struct Validity {
 }
 
 impl Validity {
-    /// Reads it; `None` where the chain does not read.
+    /// Returns `None` if the chain cannot be parsed.
     pub(crate) fn of(chain: &str) -> Option<Self> {
         let leaf = certificates(chain).into_iter().next()?;
         let (_, parsed) = x509_parser::parse_x509_certificate(&leaf).ok()?;
@@ -217,15 +212,15 @@ impl Validity {
         })
     }
 
-    pub(crate) fn has_ended(&self, now: SystemTime) -> bool {
+    pub(crate) fn has_expired(&self, now: SystemTime) -> bool {
         now >= self.not_after
     }
 
-    /// When to renew: two thirds into the life. `dice` from 0 to 1 spreads a fleet that joined at
-    /// once over a tenth of it.
-    pub(crate) fn renew_at(&self, dice: f64) -> SystemTime {
-        let life = self.not_after.duration_since(self.not_before).unwrap_or_default();
-        self.not_before + life.mul_f64(0.6 + dice.clamp(0.0, 1.0) / 10.0)
+    /// When to renew: between 60% and 70% of the lifetime. `random`, from 0 to 1, spreads out a fleet that joined at
+    /// the same time.
+    pub(crate) fn renew_at(&self, random: f64) -> SystemTime {
+        let lifetime = self.not_after.duration_since(self.not_before).unwrap_or_default();
+        self.not_before + lifetime.mul_f64(0.6 + random.clamp(0.0, 1.0) / 10.0)
     }
 }
 
@@ -242,7 +237,7 @@ mod tests {
     }
 
     fn open(path: &Path, cluster: &str, token: Option<&JoinToken>) -> Result<Identity, DirError> {
-        Identity::open(Dir::open(path)?, cluster, token)
+        Identity::open(StateDir::open(path)?, cluster, token)
     }
 
     fn root() -> (String, Digest) {
@@ -251,8 +246,8 @@ mod tests {
         (root.pem(), Digest::of(root.der()))
     }
 
-    fn enrolment(roots: String) -> Enrolment {
-        Enrolment {
+    fn enrollment(roots: String) -> Enrollment {
+        Enrollment {
             cluster: "edge-1".into(),
             hub_id: "h".into(),
             incarnation: 1,
@@ -265,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_is_there_before_joining_and_stays() {
+    fn key_is_created_before_joining_and_persists() {
         let root = tempfile::tempdir().unwrap();
         let token = token(Digest::of(b"ca"));
         let first = open(root.path(), "edge-1", Some(&token)).unwrap();
@@ -273,39 +268,39 @@ mod tests {
         drop(first);
         let again = open(root.path(), "edge-1", Some(&token)).unwrap();
         assert_eq!((again.key_der(), again.holder().unwrap()), (key, holder));
-        assert!(again.enrolment().is_none());
+        assert!(again.enrollment().is_none());
         drop(again);
         assert!(matches!(open(root.path(), "edge-1", None), Err(DirError::NoToken(_))));
     }
 
     #[test]
-    fn a_renewed_chain_stands_beside_the_old_one_until_it_is_proven() {
+    fn keeps_old_chain_until_renewed_one_is_promoted() {
         let root_dir = tempfile::tempdir().unwrap();
         let (roots, ca) = root();
         let mut identity = open(root_dir.path(), "edge-1", Some(&token(ca))).unwrap();
-        identity.save(enrolment(roots)).unwrap();
-        identity.promote().unwrap();
-        assert_eq!(identity.enrolment().unwrap().certificates, "old");
-        identity.keep_next("new".into()).unwrap();
+        identity.save(enrollment(roots)).unwrap();
+        identity.promote_renewed().unwrap();
+        assert_eq!(identity.enrollment().unwrap().certificates, "old");
+        identity.save_renewed("new".into()).unwrap();
         drop(identity);
         let mut identity = open(root_dir.path(), "edge-1", None).unwrap();
-        let kept = identity.enrolment().unwrap();
+        let kept = identity.enrollment().unwrap();
         assert_eq!((kept.certificates.as_str(), kept.next.as_deref()), ("old", Some("new")));
-        identity.promote().unwrap();
-        let kept = identity.enrolment().unwrap();
+        identity.promote_renewed().unwrap();
+        let kept = identity.enrollment().unwrap();
         assert_eq!((kept.certificates.as_str(), kept.next.as_deref()), ("new", None));
     }
 
     #[test]
-    fn a_token_of_the_same_hub_brings_addresses_and_another_is_refused() {
+    fn token_adds_addresses_and_foreign_token_is_rejected() {
         let root_dir = tempfile::tempdir().unwrap();
         let (roots, ca) = root();
         let mut identity = open(root_dir.path(), "edge-1", Some(&token(ca))).unwrap();
-        identity.save(enrolment(roots)).unwrap();
+        identity.save(enrollment(roots)).unwrap();
         drop(identity);
         let moved = JoinToken { addresses: vec!["hub:2".into()], ..token(ca) };
         let identity = open(root_dir.path(), "edge-1", Some(&moved)).unwrap();
-        assert_eq!(identity.enrolment().unwrap().addresses, ["hub:2", "hub:1"]);
+        assert_eq!(identity.enrollment().unwrap().addresses, ["hub:2", "hub:1"]);
         drop(identity);
         let other = token(Digest::of(b"other"));
         assert!(matches!(open(root_dir.path(), "edge-1", Some(&other)), Err(DirError::OtherHub(_))));
@@ -313,18 +308,18 @@ mod tests {
     }
 
     #[test]
-    fn renewal_comes_two_thirds_into_a_life() {
+    fn renews_at_about_two_thirds_of_lifetime() {
         let second = |n| SystemTime::UNIX_EPOCH + Duration::from_secs(n);
         let validity = Validity { not_before: second(1000), not_after: second(2000) };
-        for dice in [0.0, 0.5, 1.0, 7.0] {
-            let at = validity.renew_at(dice);
-            assert!(at >= second(1590) && at <= second(1710), "{dice}");
+        for random in [0.0, 0.5, 1.0, 7.0] {
+            let at = validity.renew_at(random);
+            assert!(at >= second(1590) && at <= second(1710), "{random}");
         }
-        assert!(validity.has_ended(second(2000)) && !validity.has_ended(second(1999)));
+        assert!(validity.has_expired(second(2000)) && !validity.has_expired(second(1999)));
     }
 
     #[test]
-    fn a_chain_belongs_to_its_key() {
+    fn recognizes_chain_for_own_key() {
         let root_dir = tempfile::tempdir().unwrap();
         let identity = open(root_dir.path(), "a", Some(&token(Digest::of(b"")))).unwrap();
         let own = CertificateParams::default().self_signed(&identity.key).unwrap();
@@ -332,6 +327,6 @@ mod tests {
         assert!(!identity.owns(&root().0));
         assert!(!identity.owns("nonsense"));
         assert!(Validity::of(&own.pem()).is_some());
-        assert!(identity.request().unwrap().contains("BEGIN CERTIFICATE REQUEST"));
+        assert!(identity.signing_request().unwrap().contains("BEGIN CERTIFICATE REQUEST"));
     }
 }

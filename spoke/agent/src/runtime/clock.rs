@@ -1,5 +1,5 @@
-//! The clock in which waits and the Lease count: it never goes back, and goes on while the machine sleeps. Another
-//! spoke waits for the Lease on a machine that may not.
+//! The monotonic clock for timers and the Lease. It keeps counting while the machine is suspended, because another
+//! spoke may be waiting for the Lease to expire on a machine that is not.
 
 use std::time::Duration;
 
@@ -10,7 +10,6 @@ const CLOCK: ClockId = ClockId::Boottime;
 #[cfg(not(target_os = "linux"))]
 const CLOCK: ClockId = ClockId::Monotonic;
 
-/// Time since it was made.
 pub(crate) struct Clock {
     read: Box<dyn Fn() -> Duration + Send + Sync>,
     start: Duration,
@@ -18,19 +17,19 @@ pub(crate) struct Clock {
 
 impl Clock {
     pub(crate) fn new() -> Self {
-        Self::of(|| {
+        Self::with_source(|| {
             let now = clock_gettime(CLOCK);
             let (secs, nanos) = (u64::try_from(now.tv_sec), u32::try_from(now.tv_nsec));
             Duration::new(secs.unwrap_or(0), nanos.unwrap_or(0))
         })
     }
 
-    /// One that reads another; for tests.
-    pub(crate) fn of(read: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
+    /// Uses `read` as the time source, so that tests can control it.
+    pub(crate) fn with_source(read: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
         Self { start: read(), read: Box::new(read) }
     }
 
-    /// Milliseconds since it was made.
+    /// Milliseconds since the clock was created.
     pub(crate) fn millis(&self) -> u64 {
         u64::try_from((self.read)().saturating_sub(self.start).as_millis()).unwrap_or(u64::MAX)
     }

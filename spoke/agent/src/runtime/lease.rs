@@ -1,79 +1,156 @@
-//! When to renew the Lease of the cluster, and whether it is held. Pure: times are milliseconds of
-//! a clock that never goes back.
+//! Tracks whether this spoke holds the cluster's Lease and when to renew it. Does no I/O; times are monotonic
+//! milliseconds.
 
-/// What is known of the Lease.
+use spoke_core::agent::Event;
+use spoke_core::port::Failure;
+use tracing::{debug, info, warn};
+
 #[derive(Debug)]
 pub(crate) struct Lease {
-    /// How long one renewal is good for.
-    life_millis: u64,
-    /// Until when it is held for sure; `None` while it is not.
-    until: Option<u64>,
-    /// When to ask next; `None` while an answer is awaited.
-    ask_at: Option<u64>,
+    holder: String,
+    secs: u32,
+    schedule: Schedule,
+    /// Why the Lease is not held, as last logged.
+    wait_reason: String,
 }
 
 impl Lease {
-    pub(crate) fn new(secs: u32) -> Self {
-        Self { life_millis: u64::from(secs) * 1000, until: None, ask_at: Some(0) }
+    pub(crate) fn new(holder: String, secs: u32) -> Self {
+        Self { holder, secs, schedule: Schedule::new(secs), wait_reason: String::new() }
     }
 
-    /// When [`Lease::due`] must be called next.
     pub(crate) fn wake_at(&self) -> Option<u64> {
-        [self.ask_at, self.until].into_iter().flatten().min()
+        self.schedule.wake_at()
     }
 
-    /// Whether to ask for the Lease now. The answer goes to [`Lease::answered`].
-    pub(crate) fn asks(&mut self, now: u64) -> bool {
-        let asks = self.ask_at.is_some_and(|at| at <= now);
-        if asks {
-            self.ask_at = None;
+    /// Our holder identity, if we hold the Lease.
+    pub(crate) fn held_as(&self) -> Option<&str> {
+        self.schedule.is_held().then_some(&self.holder)
+    }
+
+    /// Why the Lease is not held; empty while it is.
+    pub(crate) fn wait_reason(&self) -> &str {
+        if self.schedule.is_held() { "" } else { &self.wait_reason }
+    }
+
+    /// Returns the holder and duration to send if a renewal is due. Its result goes to [`Self::complete_renewal`].
+    pub(crate) fn start_renewal(&mut self, now: u64) -> Option<(String, u32)> {
+        self.schedule.start_if_due(now).then(|| (self.holder.clone(), self.secs))
+    }
+
+    /// Returns the event for the agent, once, when the Lease expires without renewal.
+    pub(crate) fn take_expiry(&mut self, now: u64) -> Option<Event> {
+        self.schedule.take_expiry(now).then(|| {
+            warn!("could not renew the cluster lease in time; reconciliation is paused until it is renewed");
+            Event::Lease(false)
+        })
+    }
+
+    /// Returns the event for the agent if the Lease was acquired or lost.
+    pub(crate) fn complete_renewal(&mut self, sent_at: u64, now: u64, result: &Result<bool, Failure>) -> Option<Event> {
+        match result {
+            Ok(true) => self.wait_reason.clear(),
+            Ok(false) => self.log_wait("another spoke holds the cluster lease".into()),
+            Err(failure) => self.log_wait(format!("cannot acquire or renew the cluster lease: {failure}")),
         }
-        asks
-    }
-
-    /// Whether the Lease has run out, unrenewed.
-    pub(crate) fn has_run_out(&mut self, now: u64) -> bool {
-        let over = self.until.is_some_and(|until| until <= now);
-        if over {
-            self.until = None;
+        let change = self.schedule.complete(sent_at, now, result.as_ref().ok().copied());
+        if let Err(Failure { retry_after_millis: Some(millis), .. }) = result {
+            self.schedule.retry_after(now, *millis);
         }
-        over
+        let is_held = change?;
+        if is_held {
+            info!("acquired the cluster lease");
+        } else {
+            warn!("lost the cluster lease; reconciliation is paused");
+        }
+        Some(Event::Lease(is_held))
     }
 
-    /// Takes the answer to a question of `asked_at`: `Some(true)` it is ours, `Some(false)` another
-    /// holds it, `None` there was no answer. Says whether it is held, where that has changed.
-    pub(crate) fn answered(&mut self, asked_at: u64, now: u64, ours: Option<bool>) -> Option<bool> {
-        let was_held = self.until.is_some();
-        match ours {
+    /// A spoke without the Lease does nothing, so it warns once per reason. A failed renewal is harmless while the Lease
+    /// is still held.
+    fn log_wait(&mut self, reason: String) {
+        if self.schedule.is_held() {
+            debug!("{reason}");
+        } else if self.wait_reason != reason {
+            warn!("not reconciling: {reason}");
+            self.wait_reason = reason;
+        }
+    }
+}
+
+/// The timing of renewals and expiry.
+#[derive(Debug)]
+struct Schedule {
+    /// How long one renewal lasts.
+    duration_millis: u64,
+    /// Until when the Lease is certainly held; `None` while it is not held.
+    held_until: Option<u64>,
+    /// When to send the next renewal; `None` while one is in flight.
+    renew_at: Option<u64>,
+}
+
+impl Schedule {
+    fn new(secs: u32) -> Self {
+        Self { duration_millis: u64::from(secs) * 1000, held_until: None, renew_at: Some(0) }
+    }
+
+    fn wake_at(&self) -> Option<u64> {
+        [self.renew_at, self.held_until].into_iter().flatten().min()
+    }
+
+    /// Whether a renewal is due. If so, it counts as in flight until [`Schedule::complete`].
+    fn start_if_due(&mut self, now: u64) -> bool {
+        let is_due = self.renew_at.is_some_and(|at| at <= now);
+        if is_due {
+            self.renew_at = None;
+        }
+        is_due
+    }
+
+    /// Returns true once when the Lease expires without renewal.
+    fn take_expiry(&mut self, now: u64) -> bool {
+        let is_expired = self.held_until.is_some_and(|until| until <= now);
+        if is_expired {
+            self.held_until = None;
+        }
+        is_expired
+    }
+
+    /// Records the result of the renewal sent at `sent_at`: `Some(true)` if we hold the Lease, `Some(false)` if another
+    /// spoke does, `None` if the request failed. Returns whether the Lease is held, if that has changed.
+    fn complete(&mut self, sent_at: u64, now: u64, is_ours: Option<bool>) -> Option<bool> {
+        let was_held = self.held_until.is_some();
+        match is_ours {
             Some(true) => {
-                // It counts from the question: whoever else waits for it counts from no earlier.
-                // What begins in its last moment must be over before another one may take it: `limits` has them add up.
-                self.until = Some(asked_at + self.life_millis * 3 / 5);
-                self.ask_at = Some(asked_at + self.life_millis / 3);
+                // Count from when the request was sent: a competing spoke cannot start counting earlier. Stop early, so
+                // that a request started at the last moment ends before another spoke may take over. The values in
+                // `limits` are chosen to guarantee this.
+                self.held_until = Some(sent_at + self.duration_millis * 3 / 5);
+                self.renew_at = Some(sent_at + self.duration_millis / 3);
             }
             Some(false) => {
-                self.until = None;
-                self.ask_at = Some(now + self.life_millis / 6);
+                self.held_until = None;
+                self.renew_at = Some(now + self.duration_millis / 6);
             }
-            None => self.ask_at = Some(now + self.life_millis / 12),
+            None => self.renew_at = Some(now + self.duration_millis / 12),
         }
-        let is_held = self.until.is_some_and(|until| until > now);
+        let is_held = self.held_until.is_some_and(|until| until > now);
         if !is_held {
-            self.until = None;
+            self.held_until = None;
         }
         (was_held != is_held).then_some(is_held)
     }
 
-    /// The API server wants to be asked later than that. It is heeded as far as the Lease is not lost by it.
-    pub(crate) fn put_off(&mut self, now: u64, millis: u64) {
-        let last = self.until.map_or(u64::MAX, |until| until.saturating_sub(self.life_millis / 12));
-        if let Some(at) = &mut self.ask_at {
+    /// Honours the API server's Retry-After, but not so far that the Lease would expire.
+    fn retry_after(&mut self, now: u64, millis: u64) {
+        let last = self.held_until.map_or(u64::MAX, |until| until.saturating_sub(self.duration_millis / 12));
+        if let Some(at) = &mut self.renew_at {
             *at = now.saturating_add(millis).min(last).max(*at);
         }
     }
 
-    pub(crate) fn is_held(&self) -> bool {
-        self.until.is_some()
+    fn is_held(&self) -> bool {
+        self.held_until.is_some()
     }
 }
 
@@ -84,67 +161,67 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_renewed_every_third_of_its_life() {
-        let mut lease = Lease::new(30);
-        assert!(lease.asks(0) && !lease.asks(0));
-        assert_eq!(lease.answered(0, 50, Some(true)), Some(true));
+    fn renews_after_a_third_of_the_duration() {
+        let mut lease = Schedule::new(30);
+        assert!(lease.start_if_due(0) && !lease.start_if_due(0));
+        assert_eq!(lease.complete(0, 50, Some(true)), Some(true));
         assert_eq!(lease.wake_at(), Some(10_000));
-        assert!(!lease.asks(9_999) && lease.asks(10_000));
-        assert_eq!(lease.answered(10_000, 10_100, Some(true)), None);
+        assert!(!lease.start_if_due(9_999) && lease.start_if_due(10_000));
+        assert_eq!(lease.complete(10_000, 10_100, Some(true)), None);
         assert_eq!(lease.wake_at(), Some(20_000));
     }
 
     #[test]
-    fn without_an_answer_it_is_lost_before_another_can_take_it() {
-        let mut lease = Lease::new(30);
-        assert!(lease.asks(0));
-        assert_eq!(lease.answered(0, 0, Some(true)), Some(true));
-        assert!(lease.asks(10_000));
-        assert_eq!(lease.answered(10_000, 12_000, None), None);
+    fn expires_locally_before_another_spoke_can_take_over() {
+        let mut lease = Schedule::new(30);
+        assert!(lease.start_if_due(0));
+        assert_eq!(lease.complete(0, 0, Some(true)), Some(true));
+        assert!(lease.start_if_due(10_000));
+        assert_eq!(lease.complete(10_000, 12_000, None), None);
         assert_eq!(lease.wake_at(), Some(14_500));
-        assert!(!lease.has_run_out(17_999));
-        assert!(lease.has_run_out(18_000) && !lease.is_held());
-        assert!(!lease.has_run_out(18_001), "it is told once");
-        // An answer that took longer than the lease is worth nothing.
-        assert!(lease.asks(20_000));
-        assert_eq!(lease.answered(20_000, 45_000, Some(true)), None);
+        assert!(!lease.take_expiry(17_999));
+        assert!(lease.take_expiry(18_000) && !lease.is_held());
+        assert!(!lease.take_expiry(18_001), "expiry is reported once");
+        // A response that took longer than the Lease lasts does not count.
+        assert!(lease.start_if_due(20_000));
+        assert_eq!(lease.complete(20_000, 45_000, Some(true)), None);
         assert!(!lease.is_held());
     }
 
     #[test]
-    fn an_api_server_that_asks_to_wait_is_heeded_unless_that_costs_the_lease() {
-        let mut lease = Lease::new(60);
-        assert!(lease.asks(0));
-        assert_eq!(lease.answered(0, 0, None), None);
-        lease.put_off(0, 1_000);
-        assert_eq!(lease.wake_at(), Some(5_000), "it is not asked sooner than without");
-        lease.put_off(0, 30_000);
+    fn honours_retry_after_unless_the_lease_would_expire() {
+        let mut lease = Schedule::new(60);
+        assert!(lease.start_if_due(0));
+        assert_eq!(lease.complete(0, 0, None), None);
+        lease.retry_after(0, 1_000);
+        assert_eq!(lease.wake_at(), Some(5_000), "Retry-After never shortens the delay");
+        lease.retry_after(0, 30_000);
         assert_eq!(lease.wake_at(), Some(30_000));
-        assert!(lease.asks(30_000));
-        assert_eq!(lease.answered(30_000, 30_000, Some(true)), Some(true));
-        assert!(lease.asks(50_000));
-        assert_eq!(lease.answered(50_000, 50_000, None), None);
-        lease.put_off(50_000, 300_000);
-        assert_eq!(lease.wake_at(), Some(61_000), "it runs out at 66 s");
+        assert!(lease.start_if_due(30_000));
+        assert_eq!(lease.complete(30_000, 30_000, Some(true)), Some(true));
+        assert!(lease.start_if_due(50_000));
+        assert_eq!(lease.complete(50_000, 50_000, None), None);
+        lease.retry_after(50_000, 300_000);
+        assert_eq!(lease.wake_at(), Some(61_000), "the Lease expires at 66 s");
     }
 
     #[test]
-    fn another_holder_is_waited_for() {
-        let mut lease = Lease::new(30);
-        assert!(lease.asks(0));
-        assert_eq!(lease.answered(0, 0, Some(false)), None);
+    fn waits_for_another_holder() {
+        let mut lease = Schedule::new(30);
+        assert!(lease.start_if_due(0));
+        assert_eq!(lease.complete(0, 0, Some(false)), None);
         assert_eq!(lease.wake_at(), Some(5_000));
-        assert!(lease.asks(5_000));
-        assert_eq!(lease.answered(5_000, 5_000, Some(true)), Some(true));
-        assert!(lease.asks(15_000));
-        assert_eq!(lease.answered(15_000, 15_000, Some(false)), Some(false));
+        assert!(lease.start_if_due(5_000));
+        assert_eq!(lease.complete(5_000, 5_000, Some(true)), Some(true));
+        assert!(lease.start_if_due(15_000));
+        assert_eq!(lease.complete(15_000, 15_000, Some(false)), Some(false));
     }
 
     #[test]
-    fn what_begins_in_its_last_moment_is_over_before_it_is_free() {
-        let mut lease = Lease::new(limits::LEASE_SECS);
-        assert_eq!(lease.answered(0, 0, Some(true)), Some(true));
+    fn last_request_ends_before_takeover_is_possible() {
+        let mut lease = Schedule::new(limits::LEASE_SECS);
+        assert_eq!(lease.complete(0, 0, Some(true)), Some(true));
         let free_at = u64::from(limits::LEASE_SECS) * 1_000;
-        assert!(lease.has_run_out(free_at - limits::API_REQUEST_SECS_MAX * 1_000));
+        assert!(lease.take_expiry(free_at - limits::API_REQUEST_SECS_MAX * 1_000));
     }
 }

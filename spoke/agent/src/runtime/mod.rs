@@ -1,7 +1,91 @@
-//! DESCRIBE
+//! Starts and stops a spoke: wires the event loop to its components and spawns the background tasks.
 
-pub(crate) mod clock;
-pub(crate) mod watch_queue;
-pub(crate) mod lease;
+mod clock;
 pub(crate) mod event_loop;
-pub(crate) mod recorder;
+mod executor;
+mod lease;
+mod recorder;
+mod watch_queue;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use proto_model::limits;
+use proto_model::name::check_cluster;
+use proto_model::token::JoinToken;
+use spoke_core::agent::{Agent, AskPolicy};
+use spoke_core::port::Cluster;
+use tokio::sync::{mpsc, watch};
+use tracing::warn;
+
+use crate::admin::server::{AdminServer, AdminSocket};
+use crate::hub::connection::HubConnection;
+use crate::hub::reconnect::Reconnector;
+use crate::identity::state_dir::StateDir;
+use crate::identity::store::Identity;
+use clock::Clock;
+use event_loop::{EventLoop, RunError};
+use executor::Executor;
+use lease::Lease;
+
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// State directory for the key, certificates and hub addresses. Created if missing.
+    pub dir: PathBuf,
+    /// The name of the cluster.
+    pub cluster: String,
+    /// Only needed to join the hub.
+    pub token: Option<JoinToken>,
+    pub lease_secs: u32,
+    /// Which live queries from the hub are answered.
+    pub ask: AskPolicy,
+}
+
+impl Config {
+    #[must_use]
+    pub fn new(dir: PathBuf, cluster: String, token: Option<JoinToken>) -> Self {
+        Self { dir, cluster, token, lease_secs: limits::LEASE_SECS, ask: AskPolicy::default() }
+    }
+}
+
+/// Runs a spoke against a cluster until `stop` completes. If the hub is unreachable, the spoke keeps reconciling and
+/// reconnects indefinitely.
+///
+/// # Errors
+/// The state directory is unusable, the spoke is not enrolled and has no token, the ledger is unusable, or a task
+/// panicked.
+pub async fn run(
+    config: Config,
+    cluster: Arc<dyn Cluster>,
+    stop: impl Future<Output = ()> + Send,
+) -> Result<(), RunError> {
+    check_cluster(&config.cluster)?;
+    let identity = Identity::open(StateDir::open(&config.dir)?, &config.cluster, config.token.as_ref())?;
+    let lease = Lease::new(identity.holder()?, config.lease_secs);
+
+    let (call_sender, calls) = mpsc::channel(1);
+    let admin_task = match AdminSocket::open(&config.dir) {
+        Ok(socket) => Some(tokio::spawn(socket.serve(call_sender))),
+        Err(error) => {
+            warn!(%error, dir = %config.dir.display(), "cannot open the admin socket; `drover-spoke status` will not work");
+            None
+        }
+    };
+    let (event_sender, events) = mpsc::channel(limits::SPOKE_INBOX_MAX);
+    let (ready, is_ready) = watch::channel(false);
+    let hub_task = tokio::spawn(Box::pin(Reconnector::new(identity, config.token, event_sender, is_ready).run()));
+
+    let mut agent = Agent::new(env!("CARGO_PKG_VERSION"));
+    agent.set_ask_policy(config.ask);
+    agent.introduce(config.cluster);
+    let (hub, admin) = (HubConnection::new(events, ready), AdminServer::new(calls));
+    let result =
+        Box::pin(EventLoop::new(agent, Clock::new(), Executor::new(cluster), lease, hub, admin).run(stop)).await;
+
+    // Await the aborted tasks, so that the socket is removed and the state directory is unlocked on return.
+    for task in admin_task.into_iter().chain([hub_task]) {
+        task.abort();
+        let _ = task.await;
+    }
+    result
+}

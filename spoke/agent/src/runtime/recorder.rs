@@ -1,4 +1,5 @@
-//! Carries what the machine says to its cluster, best effort: what fails is logged once for each reason.
+//! Limits the number of Kubernetes Events in flight, and logs failed writes of Events and the status ConfigMap once per
+//! reason. Both are best effort.
 
 use std::collections::BTreeSet;
 
@@ -6,40 +7,41 @@ use proto_model::limits;
 use spoke_core::port::{Failure, Reason};
 use tracing::{debug, warn};
 
-/// What was said and how it went.
 #[derive(Debug, Default)]
-pub(crate) struct Voice {
-    under_way: usize,
-    /// What was complained about: kind of request and reason.
-    complaints: BTreeSet<(&'static str, Reason)>,
+pub(crate) struct Recorder {
+    in_flight: usize,
+    /// Failures that were already logged as warnings, by target and reason.
+    warned: BTreeSet<(&'static str, Reason)>,
 }
 
-impl Voice {
-    /// Whether one more Event may be made now; the rest are left out.
-    pub(crate) fn begins(&mut self) -> bool {
-        let may = self.under_way < limits::NOTES_UNDER_WAY_MAX;
-        if may {
-            self.under_way += 1;
+impl Recorder {
+    /// Reserves capacity for one Event. Returns false if the Event must be dropped.
+    pub(crate) fn try_start_event(&mut self) -> bool {
+        let has_capacity = self.in_flight < limits::NOTES_UNDER_WAY_MAX;
+        if has_capacity {
+            self.in_flight += 1;
         } else {
-            debug!("an Event is left out: {} are on their way", self.under_way);
+            debug!("dropping an Event: {} are already in flight", self.in_flight);
         }
-        may
+        has_capacity
     }
 
-    /// An Event was made, or not.
-    pub(crate) fn told(&mut self, result: &Result<(), Failure>) {
-        self.under_way = self.under_way.saturating_sub(1);
-        self.note("Events", result);
+    pub(crate) fn event_finished(&mut self, result: &Result<(), Failure>) {
+        self.in_flight = self.in_flight.saturating_sub(1);
+        self.log_result("Events", result);
     }
 
-    /// Notes how something went.
-    pub(crate) fn note(&mut self, what: &'static str, result: &Result<(), Failure>) {
+    pub(crate) fn status_published(&mut self, result: &Result<(), Failure>) {
+        self.log_result("the ConfigMap drover-status", result);
+    }
+
+    fn log_result(&mut self, target: &'static str, result: &Result<(), Failure>) {
         match result {
-            Ok(()) => self.complaints.retain(|(about, _)| *about != what),
-            Err(failure) if self.complaints.insert((what, failure.reason)) => {
-                warn!(%failure, "{what} can't be written; nothing waits for that");
+            Ok(()) => self.warned.retain(|(logged, _)| *logged != target),
+            Err(failure) if self.warned.insert((target, failure.reason)) => {
+                warn!(%failure, "cannot write {target}; reconciliation is not affected");
             }
-            Err(failure) => debug!(%failure, "{what} can't be written"),
+            Err(failure) => debug!(%failure, "cannot write {target}"),
         }
     }
 }
@@ -49,16 +51,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_are_under_way_and_each_reason_is_told_once() {
-        let mut voice = Voice::default();
-        let begun = (0..limits::NOTES_UNDER_WAY_MAX * 2).filter(|_| voice.begins()).count();
-        assert_eq!(begun, limits::NOTES_UNDER_WAY_MAX);
+    fn limits_events_in_flight_and_warns_once_per_reason() {
+        let mut recorder = Recorder::default();
+        let started = (0..limits::NOTES_UNDER_WAY_MAX * 2).filter(|_| recorder.try_start_event()).count();
+        assert_eq!(started, limits::NOTES_UNDER_WAY_MAX);
         let failure = Failure { reason: Reason::Forbidden, message: "no".into(), retry_after_millis: None };
-        voice.told(&Err(failure.clone()));
-        voice.told(&Err(failure));
-        assert_eq!(voice.complaints.len(), 1);
-        assert!(voice.begins());
-        voice.told(&Ok(()));
-        assert!(voice.complaints.is_empty());
+        recorder.event_finished(&Err(failure.clone()));
+        recorder.event_finished(&Err(failure));
+        assert_eq!(recorder.warned.len(), 1);
+        assert!(recorder.try_start_event());
+        recorder.event_finished(&Ok(()));
+        assert!(recorder.warned.is_empty());
     }
 }

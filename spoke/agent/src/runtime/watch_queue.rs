@@ -1,27 +1,28 @@
-//! What watches see, on its way to the loop: coalesced, so that it takes no more room than the
-//! objects that exist.
+//! Queue of watch events for the event loop. Events are coalesced per object, so its size is bounded by the number of
+//! objects.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use proto_model::{GroupKind, Identity};
 use spoke_core::port::{Observation, Sink};
 use tokio::sync::Notify;
 
-/// The queue itself. Of each object only the newest sighting is kept, at the place of its first
-/// since the last relist, and how it was last if it has gone since: a Job may end and be cleaned away at once. A relist
-/// drops what it is about to tell anew.
+/// Keeps only the newest event of each object, at the position of the object's first event since the last relist. For a
+/// deleted object the last state before deletion is kept too, because a Job can finish and be cleaned up immediately. A
+/// relist drops the queued events of its kind.
 #[derive(Debug, Default)]
 struct Queue {
     next: u64,
     items: BTreeMap<u64, Item>,
-    places: HashMap<Identity, u64>,
+    positions: HashMap<Identity, u64>,
 }
 
 #[derive(Debug)]
 struct Item {
-    before: Option<Observation>,
-    now: Observation,
+    before_deletion: Option<Observation>,
+    latest: Observation,
 }
 
 impl Queue {
@@ -30,76 +31,75 @@ impl Queue {
             Observation::Seen(live) => Some(&live.identity),
             Observation::Gone { identity, .. } => Some(identity),
             Observation::Restarted(kind) => {
-                self.forget(&kind.kind);
+                self.remove_kind(&kind.kind);
                 None
             }
             Observation::Listed(_) | Observation::Lost { .. } => None,
         };
-        let place = match identity {
-            Some(identity) => *self.places.entry(identity.clone()).or_insert(self.next),
+        let position = match identity {
+            Some(identity) => *self.positions.entry(identity.clone()).or_insert(self.next),
             None => self.next,
         };
-        if place == self.next {
+        if position == self.next {
             self.next += 1;
         }
-        let old = self.items.remove(&place);
+        let old = self.items.remove(&position);
         let before = match &observation {
-            Observation::Gone { .. } => old.map(|old| match old.now {
+            Observation::Gone { .. } => old.map(|old| match old.latest {
                 Observation::Seen(live) => Some(Observation::Seen(live)),
-                _ => old.before,
+                _ => old.before_deletion,
             }),
-            _ => old.map(|old| old.before),
+            _ => old.map(|old| old.before_deletion),
         };
-        self.items.insert(place, Item { before: before.flatten(), now: observation });
+        self.items.insert(position, Item { before_deletion: before.flatten(), latest: observation });
     }
 
-    fn forget(&mut self, kind: &GroupKind) {
-        self.items.retain(|_, item| match &item.now {
+    fn remove_kind(&mut self, kind: &GroupKind) {
+        self.items.retain(|_, item| match &item.latest {
             Observation::Seen(live) => live.identity.kind != *kind,
             Observation::Gone { identity, .. } => identity.kind != *kind,
             Observation::Listed(one) | Observation::Restarted(one) => one.kind != *kind,
             Observation::Lost { kind: one, .. } => one.kind != *kind,
         });
-        self.places.retain(|identity, _| identity.kind != *kind);
+        self.positions.retain(|identity, _| identity.kind != *kind);
     }
 
     fn pop(&mut self) -> Option<Observation> {
         let mut first = self.items.first_entry()?;
-        if let Some(before) = first.get_mut().before.take() {
+        if let Some(before) = first.get_mut().before_deletion.take() {
             return Some(before);
         }
-        let observation = first.remove().now;
+        let observation = first.remove().latest;
         match &observation {
-            Observation::Seen(live) => self.places.remove(&live.identity),
-            Observation::Gone { identity, .. } => self.places.remove(identity),
+            Observation::Seen(live) => self.positions.remove(&live.identity),
+            Observation::Gone { identity, .. } => self.positions.remove(identity),
             _ => None,
         };
         Some(observation)
     }
 }
 
-/// The queue between the watches and the loop.
 #[derive(Debug, Default)]
-pub(crate) struct Intake {
+pub(crate) struct WatchQueue {
     queue: Mutex<Queue>,
     notify: Notify,
 }
 
-impl Intake {
-    /// Where watches put what they see.
+impl WatchQueue {
+    /// Returns a sink that pushes watch events to this queue.
     pub(crate) fn sink(self: &Arc<Self>) -> Sink {
-        let intake = Arc::clone(self);
+        let watch_queue = Arc::clone(self);
         Arc::new(move |observation| {
-            intake.queue().push(observation);
-            intake.notify.notify_one();
+            watch_queue.queue.lock().push(observation);
+            watch_queue.notify.notify_one();
         })
     }
 
-    /// The next at most `max` observations; waits for the first.
+    /// Waits for at least one observation and returns at most `max`.
     pub(crate) async fn next(&self, max: usize) -> Vec<Observation> {
         loop {
             {
-                let mut queue = self.queue();
+                let mut queue = self.queue.lock();
                 let taken: Vec<_> = std::iter::from_fn(|| queue.pop()).take(max).collect();
                 if !taken.is_empty() {
                     return taken;
@@ -107,10 +107,6 @@ impl Intake {
             }
             self.notify.notified().await;
         }
-    }
-
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -135,17 +131,17 @@ mod tests {
         Observation::Gone { identity: live.identity, uid: "u".into() }
     }
 
-    fn through(observations: Vec<Observation>) -> Vec<Observation> {
+    fn coalesce(observations: Vec<Observation>) -> Vec<Observation> {
         let mut queue = Queue::default();
         observations.into_iter().for_each(|one| queue.push(one));
         let out = std::iter::from_fn(|| queue.pop()).collect();
-        assert!(queue.places.is_empty());
+        assert!(queue.positions.is_empty());
         out
     }
 
     #[test]
-    fn the_newest_sighting_of_an_object_wins() {
-        let out = through(vec![
+    fn keeps_newest_event_per_object() {
+        let out = coalesce(vec![
             seen("ConfigMap", "a", 1),
             seen("ConfigMap", "b", 1),
             seen("ConfigMap", "a", 2),
@@ -155,18 +151,18 @@ mod tests {
     }
 
     #[test]
-    fn how_an_object_was_before_it_went_is_kept_once() {
+    fn keeps_last_state_before_deletion() {
         let of = |version| seen("Job", "a", version);
-        let out = through(vec![of(1), of(2), gone("Job", "a"), of(3), gone("Job", "a"), of(4)]);
+        let out = coalesce(vec![of(1), of(2), gone("Job", "a"), of(3), gone("Job", "a"), of(4)]);
         assert_eq!(out, [of(3), of(4)]);
-        let out = through(vec![of(1), gone("Job", "a"), gone("Job", "a")]);
+        let out = coalesce(vec![of(1), gone("Job", "a"), gone("Job", "a")]);
         assert_eq!(out, [of(1), gone("Job", "a")]);
     }
 
     #[test]
-    fn a_relist_keeps_what_was_seen_in_it() {
+    fn relist_keeps_objects_seen_during_it() {
         let (restarted, listed) = (Observation::Restarted(kind("ConfigMap")), Observation::Listed(kind("ConfigMap")));
-        let out = through(vec![
+        let out = coalesce(vec![
             seen("ConfigMap", "a", 1),
             seen("Secret", "a", 1),
             gone("ConfigMap", "b"),
@@ -175,12 +171,12 @@ mod tests {
             listed.clone(),
             seen("ConfigMap", "a", 3),
         ]);
-        // Not before the relist: then the object would count as gone.
+        // The object must come after the restart, or it would count as deleted.
         assert_eq!(out, [seen("Secret", "a", 1), restarted, seen("ConfigMap", "a", 3), listed]);
     }
 
     #[test]
-    fn room_is_bounded_by_the_objects_that_exist() {
+    fn size_is_bounded_by_number_of_objects() {
         let mut queue = Queue::default();
         for version in 0..10_000 {
             queue.push(seen("ConfigMap", &format!("c{}", version % 7), version));

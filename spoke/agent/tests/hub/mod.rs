@@ -1,10 +1,11 @@
-//! A hub of a few lines: signs what is asked for, and lets the test speak on each stream.
+//! A minimal fake hub: it signs every certificate request and lets the test drive each stream.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use proto_model::Digest;
 use proto_model::delta::{Hello, ToHub, ToSpoke};
 use proto_model::token::JoinToken;
@@ -28,32 +29,32 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status, Streaming};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const SECRET: &str = "swordfish";
 
-/// One stream, seen from the hub.
+/// The hub's side of one stream.
 pub(crate) struct Session {
     pub(crate) hello: Hello,
-    say: mpsc::Sender<Result<HubMessage, Status>>,
-    heard: mpsc::UnboundedReceiver<ToHub>,
+    send: mpsc::Sender<Result<HubMessage, Status>>,
+    received: mpsc::UnboundedReceiver<ToHub>,
 }
 
 impl Session {
-    pub(crate) async fn say(&self, word: ToSpoke) {
-        self.say_all(&[word]).await;
+    pub(crate) async fn send(&self, message: ToSpoke) {
+        self.send_all(&[message]).await;
     }
 
-    /// Words that are encoded beforehand, so that they come as fast as they can.
-    pub(crate) async fn say_all(&self, words: &[ToSpoke]) {
-        let encoded: Vec<_> = words.iter().flat_map(|word| to_spoke::encode(word).unwrap()).collect();
+    /// Encodes all messages first, so that they are sent as fast as possible.
+    pub(crate) async fn send_all(&self, messages: &[ToSpoke]) {
+        let encoded: Vec<_> = messages.iter().flat_map(|message| to_spoke::encode(message).unwrap()).collect();
         for message in encoded {
-            self.say.send(Ok(message)).await.unwrap();
+            self.send.send(Ok(message)).await.unwrap();
         }
     }
 
     pub(crate) async fn welcome(&self, token: &str) {
         let session_token = token.as_bytes().to_vec();
-        self.say(ToSpoke::Welcome {
+        self.send(ToSpoke::Welcome {
             session_token,
             want_holding: false,
             want_reports: false,
@@ -63,25 +64,25 @@ impl Session {
         .await;
     }
 
-    /// The next word that `wanted` makes something of; others are passed over.
-    pub(crate) async fn hears<T>(&mut self, wanted: impl Fn(ToHub) -> Option<T>) -> T {
-        timeout(PATIENCE, async {
+    /// Skips messages until `extract` returns a value.
+    pub(crate) async fn receive<T>(&mut self, extract: impl Fn(ToHub) -> Option<T>) -> T {
+        timeout(TIMEOUT, async {
             loop {
-                let word = self.heard.recv().await.expect("the stream ended");
-                if let Some(found) = wanted(word) {
+                let message = self.received.recv().await.expect("the stream ended");
+                if let Some(found) = extract(message) {
                     return found;
                 }
             }
         })
         .await
-        .expect("the spoke does not say it")
+        .expect("timed out waiting for the expected message")
     }
 
-    /// Waits until the spoke is gone.
-    pub(crate) async fn ends(mut self) {
-        timeout(PATIENCE, async { while self.heard.recv().await.is_some() {} })
+    /// Waits until the spoke closes the stream.
+    pub(crate) async fn closed(mut self) {
+        timeout(TIMEOUT, async { while self.received.recv().await.is_some() {} })
             .await
-            .expect("the spoke does not end the stream");
+            .expect("the spoke did not close the stream");
     }
 }
 
@@ -123,16 +124,16 @@ struct Service(Arc<State>);
 impl Enroll for Service {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
         let request = request.into_inner();
-        if request.secret != SECRET || *self.0.refuse_joins.lock().unwrap() {
+        if request.secret != SECRET || *self.0.refuse_joins.lock() {
             self.0.refused.notify_one();
             return Err(Status::permission_denied("no such token"));
         }
-        self.0.joins.lock().unwrap().push(request.cluster);
+        self.0.joins.lock().push(request.cluster);
         Ok(Response::new(self.0.sign(&request.csr)))
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<JoinResponse>, Status> {
-        *self.0.renewals.lock().unwrap() += 1;
+        *self.0.renewals.lock() += 1;
         Ok(Response::new(self.0.sign(&request.into_inner().csr)))
     }
 }
@@ -149,34 +150,33 @@ impl Sync for Service {
             return Err(Status::unauthenticated("a certificate is needed"));
         }
         let mut messages = request.into_inner();
-        let (say, said) = mpsc::channel(1);
-        let (hear, heard) = mpsc::unbounded_channel();
+        let (send, responses) = mpsc::channel(1);
+        let (forward, received) = mpsc::unbounded_channel();
         let sessions = self.0.sessions.clone();
-        let mut streams = Some((say, heard));
+        let mut streams = Some((send, received));
         tokio::spawn(async move {
             let mut reader = to_hub::Reader::default();
             while let Ok(Some(message)) = messages.message().await {
-                match reader.accept(message).expect("the spoke speaks the protocol") {
+                match reader.accept(message).expect("the spoke sends valid messages") {
                     None => {}
                     Some(ToHub::Hello(hello)) => {
-                        let (say, heard) = streams.take().expect("one Hello a stream");
-                        let _ = sessions.send(Session { hello, say, heard });
+                        let (send, received) = streams.take().expect("one Hello per stream");
+                        let _ = sessions.send(Session { hello, send, received });
                     }
-                    Some(word) => drop(hear.send(word)),
+                    Some(message) => drop(forward.send(message)),
                 }
             }
         });
-        Ok(Response::new(ReceiverStream::new(said)))
+        Ok(Response::new(ReceiverStream::new(responses)))
     }
 }
 
-/// The hub.
 pub(crate) struct Hub {
     state: Arc<State>,
     ca: Digest,
     address: SocketAddr,
     sessions: mpsc::UnboundedReceiver<Session>,
-    // Its own runtime, so that it can be killed with all its connections.
+    // A separate runtime, so that the server can be killed together with its connections.
     server: Option<Runtime>,
 }
 
@@ -209,42 +209,42 @@ impl Hub {
     }
 
     pub(crate) fn refuse_joins(&self, refuse: bool) {
-        *self.state.refuse_joins.lock().unwrap() = refuse;
+        *self.state.refuse_joins.lock() = refuse;
     }
 
     /// Waits until a join was refused.
     pub(crate) async fn refused(&self) {
-        timeout(PATIENCE, self.state.refused.notified()).await.expect("nobody asks to join");
+        timeout(TIMEOUT, self.state.refused.notified()).await.expect("no join request was refused");
     }
 
     pub(crate) fn joins(&self) -> Vec<String> {
-        self.state.joins.lock().unwrap().clone()
+        self.state.joins.lock().clone()
     }
 
     pub(crate) fn renewals(&self) -> u32 {
-        *self.state.renewals.lock().unwrap()
+        *self.state.renewals.lock()
     }
 
-    /// A certificate of now.
+    /// Issues a currently valid certificate.
     pub(crate) fn sign(&self, csr: &[u8]) -> Vec<u8> {
         self.state.sign(csr).certificates.to_vec()
     }
 
-    /// A certificate for this key that was made so many seconds ago and ends in so many.
+    /// Issues a certificate for `key` that became valid `ago_secs` ago and expires in `left_secs`.
     pub(crate) fn sign_aged(&self, key: &str, ago_secs: u64, left_secs: u64) -> String {
         self.state.chain(request(key).as_bytes(), ago_secs, left_secs)
     }
 
-    /// The next stream that begins with a Hello.
+    /// Waits for the next stream and its Hello.
     pub(crate) async fn accept(&mut self) -> Session {
-        timeout(PATIENCE, self.sessions.recv()).await.expect("no spoke comes").unwrap()
+        timeout(TIMEOUT, self.sessions.recv()).await.expect("no spoke connected").unwrap()
     }
 
-    /// Kills the process, as far as spokes can see, and starts it again at the same address.
+    /// Simulates a crash and a restart at the same address.
     pub(crate) async fn restart(&mut self) {
         self.kill();
         let listener = loop {
-            // Until the kernel has let go of the port.
+            // Retry until the kernel has released the port.
             match TcpListener::bind(self.address).await {
                 Ok(listener) => break listener,
                 Err(_) => tokio::task::yield_now().await,
@@ -266,7 +266,7 @@ impl Drop for Hub {
     }
 }
 
-/// A signing request of a key, both PEM.
+/// Creates a certificate signing request for a key. Both are PEM.
 pub(crate) fn request(key: &str) -> String {
     let key = KeyPair::from_pem(key).unwrap();
     CertificateParams::default().serialize_request(&key).unwrap().pem().unwrap()
@@ -298,7 +298,7 @@ fn serve(state: Arc<State>, listener: TcpListener) -> Runtime {
     runtime
 }
 
-/// A spoke in this process.
+/// A spoke running in the test process.
 pub(crate) struct Spoke {
     stop: oneshot::Sender<()>,
     task: JoinHandle<Result<(), RunError>>,
@@ -314,15 +314,15 @@ impl Spoke {
         Self { stop, task }
     }
 
-    /// Ends it cleanly.
+    /// Shuts the spoke down gracefully.
     pub(crate) async fn stop(self) {
         let _ = self.stop.send(());
-        timeout(PATIENCE, self.task).await.expect("the spoke does not end").unwrap().unwrap();
+        timeout(TIMEOUT, self.task).await.expect("the spoke did not stop").unwrap().unwrap();
     }
 
-    /// Waits for it to give up.
+    /// Waits for the spoke to exit with an error.
     pub(crate) async fn fails(self) -> RunError {
-        let ended = timeout(PATIENCE, self.task).await.expect("the spoke does not give up");
-        ended.unwrap().expect_err("it ended well")
+        let ended = timeout(TIMEOUT, self.task).await.expect("the spoke did not exit");
+        ended.unwrap().expect_err("the spoke exited without an error")
     }
 }

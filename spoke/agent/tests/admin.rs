@@ -1,5 +1,5 @@
-//! A running spoke and the people at its cluster, without a hub: the local door, suspensions, what is said
-//! in the cluster.
+//! Tests a running spoke from inside its cluster: the admin socket, suspensions without a hub, Events and the status
+//! ConfigMap.
 #![allow(
     missing_docs,
     unreachable_pub,
@@ -22,7 +22,7 @@ use proto_model::delta::{BodyPart, Delta, ToHub, ToSpoke, VariantPart};
 use proto_model::{Fence, GroupKind, Identity, Object, Permit, Settings, Sync, Variables, Variant};
 use proto_wire::compress::compress;
 use serde_json::{Value as Json, json};
-use spoke_agent::admin::{self, DoorError};
+use spoke_agent::admin::{self, AdminError};
 use spoke_core::port::{Cluster, Op, Outcome, STATUS_NAME, SYSTEM_NAMESPACE};
 use spoke_core::status::local::{Ask, Status, Suspended, Told};
 use spoke_memory::Memory;
@@ -47,7 +47,7 @@ async fn assign(session: &Session) {
     });
     let after = root(&BTreeMap::from([("main/web".to_owned(), entry.digest())]));
     session
-        .say(ToSpoke::Delta(Delta {
+        .send(ToSpoke::Delta(Delta {
             fence: Fence { hub_id: "0123".into(), epoch: 1, incarnation: 1, generation: 1 },
             fence_mac: vec![1],
             base: session.hello.root,
@@ -57,14 +57,14 @@ async fn assign(session: &Session) {
         }))
         .await;
     let bytes = compress(&variant.encode(), None).unwrap().into();
-    session.say(ToSpoke::Variant(VariantPart { digest: variant.digest(), base: None, bytes })).await;
+    session.send(ToSpoke::Variant(VariantPart { digest: variant.digest(), base: None, bytes })).await;
     let bytes = compress(&object.body, None).unwrap().into();
-    session.say(ToSpoke::Body(BodyPart { digest: object.digest, base: None, bytes })).await;
+    session.send(ToSpoke::Body(BodyPart { digest: object.digest, base: None, bytes })).await;
 }
 
-async fn ask(dir: &Path, ask: Ask) -> Result<Told, DoorError> {
+async fn ask(dir: &Path, ask: Ask) -> Result<Told, AdminError> {
     let dir: PathBuf = dir.to_owned();
-    tokio::task::spawn_blocking(move || admin::ask(&dir, ask)).await.unwrap()
+    tokio::task::spawn_blocking(move || admin::request(&dir, ask)).await.unwrap()
 }
 
 async fn status(dir: &Path) -> Status {
@@ -74,13 +74,13 @@ async fn status(dir: &Path) -> Status {
     }
 }
 
-async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
+async fn eventually<T>(condition: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(30);
     loop {
-        if let Some(found) = look().await {
+        if let Some(found) = probe().await {
             return found;
         }
-        assert!(Instant::now() < deadline, "not in time: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until: {condition}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -94,13 +94,13 @@ async fn object(cluster: &Memory, namespace: &str, name: &str) -> Option<Json> {
     }
 }
 
-async fn meddle(cluster: &Memory) {
+async fn edit_config_map(cluster: &Memory) {
     let op = Op::Apply { manifest: config_map("theirs"), manager: "kubectl-edit".into(), dry_run: false };
     assert!(matches!(cluster.execute(op).await, Outcome::Applied(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_without_its_hub_can_be_asked_and_told_to_hold_still() {
+async fn status_and_suspend_work_without_the_hub() {
     let mut hub = Hub::start().await;
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("s");
@@ -109,30 +109,30 @@ async fn a_cluster_without_its_hub_can_be_asked_and_told_to_hold_still() {
     let mut session = hub.accept().await;
     session.welcome("first").await;
     assign(&session).await;
-    let applied = |word| matches!(word, ToHub::Report(report) if report.sync == Sync::Applied).then_some(());
-    session.hears(applied).await;
-    let attached = status(&dir).await;
-    assert!(attached.hub.is_attached && attached.idle_because.is_empty());
-    assert_eq!((attached.cluster.as_str(), attached.generation), ("edge-1", 1));
+    let applied = |message| matches!(message, ToHub::Report(report) if report.sync == Sync::Applied).then_some(());
+    session.receive(applied).await;
+    let connected = status(&dir).await;
+    assert!(connected.hub.is_attached && connected.idle_because.is_empty());
+    assert_eq!((connected.cluster.as_str(), connected.generation), ("edge-1", 1));
 
     drop(hub);
-    let lost = eventually("the hub is lost", async || {
+    let lost = eventually("the hub is unreachable", async || {
         let status = status(&dir).await;
         (!status.hub.is_attached && status.hub.trouble.contains("127.0.0.1")).then_some(status)
     })
     .await;
     assert_eq!(lost.bundles[0].sync, "Applied");
 
-    let order = Ask::Suspend { bundle: Some("web".into()), secs: 3_600, reason: "night".into() };
-    let Told::Suspended(suspended) = ask(&dir, order).await.unwrap() else { panic!("another answer") };
+    let suspend = Ask::Suspend { bundle: Some("web".into()), secs: 3_600, reason: "night".into() };
+    let Told::Suspended(suspended) = ask(&dir, suspend).await.unwrap() else { panic!("unexpected response") };
     assert!(matches!(&suspended[..], [Suspended { bundle: Some(name), .. }] if name == "main/web"));
-    meddle(&cluster).await;
+    edit_config_map(&cluster).await;
     eventually("drift is seen", async || status(&dir).await.bundles[0].drifted.then_some(())).await;
     assert_eq!(object(&cluster, "default", "settings").await.unwrap()["data"]["key"], "theirs");
     spoke.stop().await;
-    assert!(matches!(ask(&dir, Ask::Status).await, Err(DoorError::Nobody { .. })));
+    assert!(matches!(ask(&dir, Ask::Status).await, Err(AdminError::NotRunning { .. })));
 
-    // It is in the ledger: another process heeds it.
+    // The suspension is in the ledger, so it survives a restart.
     let spoke = Spoke::start(dir.clone(), None, Arc::new(cluster.clone()));
     eventually("the ledger is read", async || {
         let status = ask(&dir, Ask::Status).await.ok()?;
@@ -142,7 +142,7 @@ async fn a_cluster_without_its_hub_can_be_asked_and_told_to_hold_still() {
     assert_eq!(object(&cluster, "default", "settings").await.unwrap()["data"]["key"], "theirs");
     let resumed = ask(&dir, Ask::Resume { bundle: Some("main/web".into()) }).await.unwrap();
     assert_eq!(resumed, Told::Suspended(Vec::new()));
-    eventually("it is put back", async || {
+    eventually("drift is corrected", async || {
         (object(&cluster, "default", "settings").await?["data"]["key"] == "1").then_some(())
     })
     .await;
@@ -152,7 +152,7 @@ async fn a_cluster_without_its_hub_can_be_asked_and_told_to_hold_still() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_said_in_the_cluster_is_there_to_be_seen() {
+async fn writes_status_config_map_and_events() {
     let mut hub = Hub::start().await;
     let root = tempfile::tempdir().unwrap();
     let cluster = Memory::volatile("edge-1");
@@ -160,14 +160,14 @@ async fn what_is_said_in_the_cluster_is_there_to_be_seen() {
     let session = hub.accept().await;
     session.welcome("first").await;
     assign(&session).await;
-    let data = eventually("the ConfigMap tells", async || {
+    let data = eventually("the status ConfigMap is written", async || {
         let found = object(&cluster, SYSTEM_NAMESPACE, STATUS_NAME).await?;
         found["data"]["bundles"].as_str()?.contains("main/web   Applied   Healthy").then_some(found["data"].clone())
     })
     .await;
     assert!(data["cluster"].as_str().unwrap().contains("hub          0123, attached since"), "{data}");
-    meddle(&cluster).await;
-    eventually("the Event tells who", async || {
+    edit_config_map(&cluster).await;
+    eventually("an Event names the field manager", async || {
         cluster.with_state(|state, _| {
             let all = state.all();
             let bodies = all.iter().filter_map(|change| match change {
@@ -175,12 +175,12 @@ async fn what_is_said_in_the_cluster_is_there_to_be_seen() {
                 _ => None,
             });
             let events: Vec<Json> = bodies.map(|body| serde_json::from_slice(body).unwrap()).collect();
-            let is_it = |event: &Json| {
+            let is_drift_event = |event: &Json| {
                 event["reason"] == "DriftCorrected"
                     && event["involvedObject"]["name"] == "settings"
                     && event["message"].as_str().is_some_and(|text| text.contains("kubectl-edit"))
             };
-            events.iter().any(is_it).then_some(())
+            events.iter().any(is_drift_event).then_some(())
         })
     })
     .await;

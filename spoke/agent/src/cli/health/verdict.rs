@@ -1,62 +1,48 @@
-//! How the live objects of a file are doing, as a running spoke would say.
-
-mod checks;
+//! Assesses the objects in a YAML or JSON text with the same health rules as a running spoke.
 
 use proto_model::{Health, limits, object, printable};
 use serde::Serialize;
 use serde_json::Value as Json;
-use spoke_core::object::health::{self, Assessment};
+use spoke_core::object::health::{self, Assessment, Checks};
 
-pub use checks::{BadCheck, checks};
-pub use spoke_core::object::health::Checks;
-
-/// How one object is doing.
+/// The health of one object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct Verdict {
+pub(super) struct Verdict {
     /// Kind with group, namespace and name: `Deployment.apps shop/web`.
-    pub object: String,
+    pub(super) object: String,
     /// `Progressing`, `Healthy`, `Degraded` or `Unknown`.
-    pub health: String,
-    /// Why it is not Healthy, naming the condition. Empty where it is, save where nothing is known but that it has no
-    /// status.
-    pub reason: String,
+    pub(super) health: String,
+    /// Why the object is not Healthy, naming the condition. Empty for a Healthy object, unless it has no status.
+    pub(super) reason: String,
 }
 
-/// Why a text holds no objects to judge.
 #[derive(Debug, thiserror::Error)]
-pub enum BadFile {
-    /// Not YAML.
-    #[error("is not YAML: {0}")]
+pub(super) enum InvalidObjects {
+    #[error("invalid YAML: {0}")]
     NotYaml(String),
-    /// One of the documents is no object.
-    #[error("object {number} {error}; it must look as `kubectl get -o yaml` prints it")]
+    #[error("object {number} {error}; expected the output of `kubectl get -o yaml`")]
     NotAnObject {
-        /// Which one, from 1.
+        /// Counted from 1.
         number: usize,
-        /// What is wrong.
         error: object::BadObject,
     },
 }
 
-/// Judges each object of a text, in order: YAML documents, JSON, or a `List` of objects.
-///
-/// # Errors
-/// The text is no YAML, or holds something that is no object.
-pub fn verdicts(text: &str, checks: &Checks) -> Result<Vec<Verdict>, BadFile> {
+/// Assesses each object in order. The text may be YAML documents, JSON, or a `List` of objects.
+pub(super) fn verdicts(text: &str, checks: &Checks) -> Result<Vec<Verdict>, InvalidObjects> {
     let mut objects = Vec::new();
-    documents(text).map_err(BadFile::NotYaml)?.into_iter().for_each(|document| flatten(document, &mut objects));
-    (1..).zip(&objects).map(|(number, object)| judge(number, object, checks)).collect()
+    documents(text).map_err(InvalidObjects::NotYaml)?.into_iter().for_each(|document| flatten(document, &mut objects));
+    (1..).zip(&objects).map(|(number, object)| assess(number, object, checks)).collect()
 }
 
-/// The documents of a text, or what is wrong with it.
-fn documents(text: &str) -> Result<Vec<Json>, String> {
-    // A dump of a cluster is as large as it is; the limits on aliases stay.
+pub(super) fn documents(text: &str) -> Result<Vec<Json>, String> {
+    // No size budget, because a cluster dump can be very large. The limits on aliases still apply.
     let options = serde_saphyr::options! { budget: None, with_snippet: false };
     serde_saphyr::from_multiple_with_options(text, options).map_err(|error| error.to_string())
 }
 
-/// A list is what it holds; an empty document is nothing.
+/// Expands lists into their items and skips empty documents.
 fn flatten(document: Json, into: &mut Vec<Json>) {
     match document {
         Json::Null => {}
@@ -72,8 +58,8 @@ fn flatten(document: Json, into: &mut Vec<Json>) {
     }
 }
 
-fn judge(number: usize, object: &Json, checks: &Checks) -> Result<Verdict, BadFile> {
-    let identity = object::identity(object).map_err(|error| BadFile::NotAnObject { number, error })?;
+fn assess(number: usize, object: &Json, checks: &Checks) -> Result<Verdict, InvalidObjects> {
+    let identity = object::identity(object).map_err(|error| InvalidObjects::NotAnObject { number, error })?;
     let Assessment { health, message, lacks_status, .. } = health::assess(&identity.kind, object, checks);
     let secs = limits::STATUS_WAIT_MILLIS / 1000;
     let (health, reason) = if !lacks_status {
@@ -81,14 +67,12 @@ fn judge(number: usize, object: &Json, checks: &Checks) -> Result<Verdict, BadFi
     } else if health::gets_status(&identity.kind) {
         (Health::Progressing, format!("has no status yet; a spoke waits {secs} s for it"))
     } else {
-        (health, format!("has no status; where its kind has one, a spoke waits {secs} s for it"))
+        (health, format!("has no status; if its kind has one, a spoke waits {secs} s for it"))
     };
     Ok(Verdict { object: identity.to_string(), health: health.to_string(), reason })
 }
 
-/// The verdicts as a table, for people.
-#[must_use]
-pub fn table(verdicts: &[Verdict]) -> String {
+pub(super) fn table(verdicts: &[Verdict]) -> String {
     let width = |text: fn(&Verdict) -> &str, title: &str| {
         verdicts.iter().map(|one| text(one).chars().count()).chain([title.len()]).max().unwrap_or_default()
     };
@@ -100,7 +84,3 @@ pub fn table(verdicts: &[Verdict]) -> String {
     let rows = verdicts.iter().map(|one| line([&one.object, &one.health, &one.reason]));
     std::iter::once(line(["OBJECT", "HEALTH", "REASON"])).chain(rows).collect()
 }
-
-#[cfg(test)]
-#[path = "verdict/tests.rs"]
-mod tests;

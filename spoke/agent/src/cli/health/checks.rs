@@ -1,4 +1,4 @@
-//! HealthCheck documents as they stand in Git, read without a hub.
+//! Parses HealthCheck documents in their Git form, without a hub.
 
 use std::collections::BTreeMap;
 
@@ -7,28 +7,22 @@ use proto_model::health_check::{BadExpression, Expression, LabelRule, LabelTest}
 use serde::Deserialize;
 use spoke_core::object::health::Checks;
 
-/// Why a text holds no checks.
 #[derive(Debug, thiserror::Error)]
-pub enum BadCheck {
-    /// Not YAML.
-    #[error("is not YAML: {0}")]
+pub(super) enum InvalidCheck {
+    #[error("invalid YAML: {0}")]
     NotYaml(String),
-    /// One of the documents is no HealthCheck.
-    #[error("document {number} is no HealthCheck: {error}")]
+    #[error("document {number} is not a valid HealthCheck: {error}")]
     NotACheck {
-        /// Which one, from 1.
+        /// Counted from 1.
         number: usize,
-        /// What is wrong.
         error: String,
     },
     /// An expression does not compile.
     #[error("{title}: {field} {error}")]
     Expression {
-        /// The check.
         title: String,
         /// `healthy` or `degraded`.
         field: &'static str,
-        /// What is wrong.
         error: BadExpression,
     },
 }
@@ -99,25 +93,22 @@ enum Operator {
     DoesNotExist,
 }
 
-/// Reads HealthCheck documents, of which, as in a fleet, the last that selects an object decides.
-///
-/// # Errors
-/// The text is no YAML, holds something else, or an expression does not compile.
-pub fn checks(text: &str) -> Result<Checks, BadCheck> {
-    let documents = super::documents(text).map_err(BadCheck::NotYaml)?;
-    let mut written = Vec::new();
+/// Parses HealthCheck documents. As in a fleet, the last one that selects an object takes precedence.
+pub(super) fn parse(text: &str) -> Result<Checks, InvalidCheck> {
+    let documents = super::verdict::documents(text).map_err(InvalidCheck::NotYaml)?;
+    let mut parsed = Vec::new();
     for (number, document) in (1..).zip(documents).filter(|(_, document)| !document.is_null()) {
         let document: Document = serde_json::from_value(document)
-            .map_err(|error| BadCheck::NotACheck { number, error: error.to_string() })?;
+            .map_err(|error| InvalidCheck::NotACheck { number, error: error.to_string() })?;
         let check = check(document);
         for (field, text) in [("healthy", Some(&check.healthy)), ("degraded", check.degraded.as_ref())] {
             if let Some(Err(error)) = text.map(|text| Expression::compile(text)) {
-                return Err(BadCheck::Expression { title: check.title, field, error });
+                return Err(InvalidCheck::Expression { title: check.title, field, error });
             }
         }
-        written.insert(0, check);
+        parsed.insert(0, check);
     }
-    Ok(Checks::of(&written))
+    Ok(Checks::of(&parsed))
 }
 
 fn check(document: Document) -> HealthCheck {

@@ -1,11 +1,14 @@
-//! Judging files, and the schema of what is printed.
+//! Tests of health assessment from files, and of the JSON output schema.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs;
 use std::path::Path;
 
-use super::*;
+use spoke_core::object::health::Checks;
+
+use super::checks;
+use super::verdict::{Verdict, table, verdicts};
 
 const LIVE: &str = "
 apiVersion: v1
@@ -45,14 +48,14 @@ spec:
 ";
 
 #[test]
-fn each_object_of_a_file_is_judged_in_order() {
+fn assesses_each_object_in_order() {
     let found = verdicts(LIVE, &Checks::default()).unwrap();
     assert_eq!(
         table(&found),
         "OBJECT                           HEALTH       REASON\n\
          Deployment.apps shop/web         Progressing  1 of 2 replicas available\n\
          ConfigMap shop/web               Healthy\n\
-         Widget.example.com w             Healthy      has no status; where its kind has one, a spoke waits 60 s for it\n\
+         Widget.example.com w             Healthy      has no status; if its kind has one, a spoke waits 60 s for it\n\
          Certificate.cert-manager.io tls  Progressing  has no status yet; a spoke waits 60 s for it\n"
     );
     assert_eq!(
@@ -64,8 +67,8 @@ fn each_object_of_a_file_is_judged_in_order() {
 }
 
 #[test]
-fn a_check_decides_and_the_last_of_several() {
-    let checks = checks(CHECKS).unwrap();
+fn last_matching_check_takes_precedence() {
+    let checks = checks::parse(CHECKS).unwrap();
     let widget = |labels: &str| {
         let live = format!(
             "{{apiVersion: example.com/v1, kind: Widget, metadata: {{name: w, labels: {labels}}}, spec: {{size: 1}}}}"
@@ -80,30 +83,30 @@ fn a_check_decides_and_the_last_of_several() {
 }
 
 #[test]
-fn what_is_no_object_or_check_is_refused() {
-    let refusal = |text: &str| verdicts(text, &Checks::default()).unwrap_err().to_string();
-    assert_eq!(refusal("a: ["), "is not YAML: unclosed bracket '[' at line 1, column 4");
-    assert_eq!(refusal("kind: Pod"), "object 1 has no apiVersion; it must look as `kubectl get -o yaml` prints it");
-    assert_eq!(refusal("- 1"), "object 1 is not a map; it must look as `kubectl get -o yaml` prints it");
-    let refusal = |text: &str| checks(text).unwrap_err().to_string();
+fn rejects_invalid_objects_and_checks() {
+    let error = |text: &str| verdicts(text, &Checks::default()).unwrap_err().to_string();
+    assert_eq!(error("a: ["), "invalid YAML: unclosed bracket '[' at line 1, column 4");
+    assert_eq!(error("kind: Pod"), "object 1 has no apiVersion; expected the output of `kubectl get -o yaml`");
+    assert_eq!(error("- 1"), "object 1 is not a map; expected the output of `kubectl get -o yaml`");
+    let error = |text: &str| checks::parse(text).unwrap_err().to_string();
     assert_eq!(
-        refusal(&CHECKS.replace("kind: HealthCheck", "kind: Bundle")),
-        "document 1 is no HealthCheck: unknown variant `Bundle`, expected `HealthCheck`"
+        error(&CHECKS.replace("kind: HealthCheck", "kind: Bundle")),
+        "document 1 is not a valid HealthCheck: unknown variant `Bundle`, expected `HealthCheck`"
     );
-    assert!(refusal(&CHECKS.replace("'true'", "'tru('")).starts_with("HealthCheck all: healthy "), "says where");
+    assert!(error(&CHECKS.replace("'true'", "'tru('")).starts_with("HealthCheck all: healthy "), "names the field");
     assert!(
-        refusal(&CHECKS.replace("selector", "selectors")).contains("unknown field `selectors`"),
-        "knows its fields"
+        error(&CHECKS.replace("selector", "selectors")).contains("unknown field `selectors`"),
+        "rejects unknown fields"
     );
 }
 
 #[test]
-fn the_schema_is_that_of_the_documents() {
+fn published_schema_is_up_to_date() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/schemas/cli/spoke-health.json");
     let found = serde_json::to_string_pretty(&schemars::schema_for!(Vec<Verdict>)).unwrap() + "\n";
     if std::env::var_os("UPDATE").is_some() {
         fs::write(&path, &found).unwrap();
     }
     let expected = fs::read_to_string(&path).unwrap_or_default();
-    assert_eq!(found, expected, "{} differs; UPDATE=1 writes what is found", path.display());
+    assert_eq!(found, expected, "{} differs; run with UPDATE=1 to regenerate it", path.display());
 }
