@@ -1,5 +1,5 @@
-//! Exponential backoff with full jitter, for reconnecting to the hub and for loading the ledger. Randomness is passed in
-//! as a number from 0 to 1.
+//! Exponential backoff with full jitter, for reconnecting to the hub and for loading the ledger. Randomness is passed
+//! in as a number from 0 to 1.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The spoke's runtime: joins a hub, keeps a stream to it, and runs the `spoke_core` state machine (the agent) against a
-//! cluster.
+//! The spoke's runtime: joins a hub, keeps a stream to it, and runs the `spoke_core` state machine (the agent) against
+//! a cluster.
 //!
 //! Each spoke has three long-running tasks. The event loop (`runtime`) feeds events to the agent and executes its
 //! effects. The reconnect task (`hub`) joins, connects and renews certificates. The [`admin`] socket accepts requests

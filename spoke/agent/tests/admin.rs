@@ -62,13 +62,13 @@ async fn assign(session: &Session) {
     session.send(ToSpoke::Body(BodyPart { digest: object.digest, base: None, bytes })).await;
 }
 
-async fn ask(dir: &Path, ask: Ask) -> Result<Told, AdminError> {
+async fn send(dir: &Path, request: Ask) -> Result<Told, AdminError> {
     let dir: PathBuf = dir.to_owned();
-    tokio::task::spawn_blocking(move || admin::request(&dir, ask)).await.unwrap()
+    tokio::task::spawn_blocking(move || admin::request(&dir, request)).await.unwrap()
 }
 
 async fn status(dir: &Path) -> Status {
-    match ask(dir, Ask::Status).await.unwrap() {
+    match send(dir, Ask::Status).await.unwrap() {
         Told::Status(status) => *status,
         other => panic!("{other:?}"),
     }
@@ -124,29 +124,29 @@ async fn status_and_suspend_work_without_the_hub() {
     assert_eq!(lost.bundles[0].sync, "Applied");
 
     let suspend = Ask::Suspend { bundle: Some("web".into()), secs: 3_600, reason: "night".into() };
-    let Told::Suspended(suspended) = ask(&dir, suspend).await.unwrap() else { panic!("unexpected response") };
+    let Told::Suspended(suspended) = send(&dir, suspend).await.unwrap() else { panic!("unexpected response") };
     assert!(matches!(&suspended[..], [Suspended { bundle: Some(name), .. }] if name == "main/web"));
     edit_config_map(&cluster).await;
     eventually("drift is seen", async || status(&dir).await.bundles[0].drifted.then_some(())).await;
     assert_eq!(object(&cluster, "default", "settings").await.unwrap()["data"]["key"], "theirs");
     spoke.stop().await;
-    assert!(matches!(ask(&dir, Ask::Status).await, Err(AdminError::NotRunning { .. })));
+    assert!(matches!(send(&dir, Ask::Status).await, Err(AdminError::NotRunning { .. })));
 
     // The suspension is in the ledger, so it survives a restart.
     let spoke = Spoke::start(dir.clone(), None, Arc::new(cluster.clone()));
     eventually("the ledger is read", async || {
-        let status = ask(&dir, Ask::Status).await.ok()?;
+        let status = send(&dir, Ask::Status).await.ok()?;
         matches!(status, Told::Status(status) if status.bundles.first()?.drifted).then_some(())
     })
     .await;
     assert_eq!(object(&cluster, "default", "settings").await.unwrap()["data"]["key"], "theirs");
-    let resumed = ask(&dir, Ask::Resume { bundle: Some("main/web".into()) }).await.unwrap();
+    let resumed = send(&dir, Ask::Resume { bundle: Some("main/web".into()) }).await.unwrap();
     assert_eq!(resumed, Told::Suspended(Vec::new()));
     eventually("drift is corrected", async || {
         (object(&cluster, "default", "settings").await?["data"]["key"] == "1").then_some(())
     })
     .await;
-    let refused = ask(&dir, Ask::Explain { bundle: Some("nothing".into()) }).await.unwrap_err().to_string();
+    let refused = send(&dir, Ask::Explain { bundle: Some("nothing".into()) }).await.unwrap_err().to_string();
     assert_eq!(refused, "there is no bundle nothing in this cluster; it has main/web");
     spoke.stop().await;
 }

@@ -1,5 +1,4 @@
-//! Requests to an API server: a limit to how many run, a limit to how long each takes, and a
-//! limit to what is read of an answer.
+//! Sends requests to the API server, with limits on concurrency, duration and response size.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,28 +13,24 @@ use serde_json::Value as Json;
 use spoke_core::port::{Failure, Reason};
 use tokio::sync::Semaphore;
 
-use crate::failure::{Error, Refusal, of_client, plain, unreachable};
+use crate::failure::{Error, Refusal, from_kube, new_failure, unreachable};
 
-/// Server-side apply.
+/// Content type of server-side apply.
 pub(crate) const APPLY: &str = "application/apply-patch+yaml";
-/// A JSON merge patch.
 pub(crate) const MERGE: &str = "application/merge-patch+json";
-/// Everything else.
 pub(crate) const JSON: &str = "application/json";
-/// Asks for metadata alone.
+/// Accept header for metadata-only lists.
 pub(crate) const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
-/// Asks for all kinds of all groups in one answer.
+/// Accept header for aggregated discovery.
 pub(crate) const DISCOVERY: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
-/// A client of one API server.
 pub(crate) struct Api {
     client: Client,
     permits: Arc<Semaphore>,
-    /// Whom requests are made as, where that is not the client itself.
+    /// The user to impersonate, if any.
     user: Option<HeaderValue>,
 }
 
-/// One request.
 pub(crate) struct Call<'a> {
     pub(crate) method: Method,
     /// Path and query.
@@ -46,14 +41,13 @@ pub(crate) struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    /// A GET.
     pub(crate) fn get(path: impl Into<String>) -> Self {
         Self { method: Method::GET, path: path.into(), accept: JSON, body: None }
     }
 
-    /// Any other.
-    pub(crate) fn with(method: Method, path: String, content: &'static str, body: &'a Json) -> Self {
-        Self { method, path, accept: JSON, body: Some((content, body)) }
+    /// A request with a body.
+    pub(crate) fn with(method: Method, path: String, content_type: &'static str, body: &'a Json) -> Self {
+        Self { method, path, accept: JSON, body: Some((content_type, body)) }
     }
 }
 
@@ -66,55 +60,55 @@ impl Api {
         }
     }
 
-    /// The same, whose requests wait for no others: for what must be in time whatever the rest of the cluster is busy
-    /// with.
-    pub(crate) fn apart(&self) -> Self {
+    /// A client with a separate concurrency limit, for requests that must not queue behind others.
+    pub(crate) fn with_own_limit(&self) -> Self {
         Self::new(self.client.clone())
     }
 
-    /// The same, making its requests as a service account: with its rights, and seen so in audit logs.
-    ///
-    /// # Errors
-    /// Its name has characters that no header has.
-    pub(crate) fn acting_as(&self, account: &ServiceAccount) -> Result<Self, Failure> {
+    /// A client that impersonates a service account, for both RBAC and audit logs. It shares this concurrency limit.
+    pub(crate) fn impersonating(&self, account: &ServiceAccount) -> Result<Self, Failure> {
         let ServiceAccount { namespace, name } = account;
-        let user = HeaderValue::try_from(format!("system:serviceaccount:{namespace}:{name}"))
-            .map_err(|_| plain(Reason::Invalid, format!("{namespace:?}/{name:?} is no service account")))?;
+        let user = HeaderValue::try_from(format!("system:serviceaccount:{namespace}:{name}")).map_err(|_| {
+            new_failure(Reason::Invalid, format!("{namespace:?}/{name:?} is not a valid service account name"))
+        })?;
         Ok(Self { client: self.client.clone(), permits: Arc::clone(&self.permits), user: Some(user) })
     }
 
-    /// The client itself, for watches.
+    /// The underlying client, for watches.
     pub(crate) fn client(&self) -> Client {
         self.client.clone()
     }
 
-    /// Makes a request and reads its answer. The wait for its turn counts within its time.
+    /// Sends a request and parses the response. Time spent queueing counts towards the timeout.
     pub(crate) async fn call(&self, call: Call<'_>) -> Result<Json, Error> {
         let request = request(&call, self.user.as_ref())?;
-        let time = Duration::from_secs(limits::API_REQUEST_SECS_MAX);
-        let mut has_turn = false;
-        let answer = async {
+        let timeout = Duration::from_secs(limits::API_REQUEST_SECS_MAX);
+        let mut has_permit = false;
+        let exchange = async {
             let _permit = self.permits.acquire().await.map_err(|closed| unreachable(&closed))?;
-            has_turn = true;
-            self.answer(request).await
+            has_permit = true;
+            self.send(request).await
         };
-        match tokio::time::timeout(time, answer).await {
-            Ok(answer) => answer,
-            Err(_) if has_turn => Err(unreachable(&format_args!("no answer within {} s", time.as_secs()))),
-            Err(_) => Err(unreachable(&format_args!("others before it had none for {} s", time.as_secs()))),
+        match tokio::time::timeout(timeout, exchange).await {
+            Ok(exchange) => exchange,
+            Err(_) if has_permit => Err(unreachable(&format_args!("no response within {} s", timeout.as_secs()))),
+            Err(_) => Err(unreachable(&format_args!(
+                "queued for {} s behind requests that got no response",
+                timeout.as_secs()
+            ))),
         }
     }
 
-    async fn answer(&self, request: Request<Body>) -> Result<Json, Error> {
-        let response = self.client.send(request).await.map_err(|error| of_client(&error))?;
+    async fn send(&self, request: Request<Body>) -> Result<Json, Error> {
+        let response = self.client.send(request).await.map_err(|error| from_kube(&error))?;
         let (head, body) = response.into_parts();
         let body = Limited::new(body, limits::API_ANSWER_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| unreachable(&format_args!("reading its answer: {error}")))?.to_bytes();
+        let body = body.map_err(|error| unreachable(&format_args!("cannot read the response: {error}")))?.to_bytes();
         if head.status.is_success() {
             return serde_json::from_slice(&body).map_err(|error| {
-                // The position says nothing of the content.
+                // Report only the position, never the content.
                 let at = format!("line {} column {}", error.line(), error.column());
-                Error::Failed(plain(Reason::Server, format!("the API server's answer is no JSON at {at}")))
+                Error::Failed(new_failure(Reason::Server, format!("the API server's response is invalid JSON at {at}")))
             });
         }
         let retry_after = head.headers.get(header::RETRY_AFTER);
@@ -132,20 +126,20 @@ fn request(call: &Call<'_>, user: Option<&HeaderValue>) -> Result<Request<Body>,
         request = request.header("Impersonate-User", user);
     }
     let body = match call.body {
-        Some((content, json)) => {
-            request = request.header(header::CONTENT_TYPE, content);
-            plain_yaml(json.to_string()).into_bytes()
+        Some((content_type, json)) => {
+            request = request.header(header::CONTENT_TYPE, content_type);
+            escape_for_yaml(json.to_string()).into_bytes()
         }
         None => Vec::new(),
     };
     request
         .body(Body::from(body))
-        .map_err(|error| Error::Failed(plain(Reason::Invalid, format!("no request can be made of it: {error}"))))
+        .map_err(|error| Error::Failed(new_failure(Reason::Invalid, format!("cannot build the request: {error}"))))
 }
 
-/// JSON that means the same where it is read as YAML, as the API server reads what is applied. Some characters that JSON
-/// has as they are YAML refuses, or takes for the end of a line and folds. They stand in strings alone.
-fn plain_yaml(json: String) -> String {
+/// Escapes characters that are legal in JSON but that YAML rejects or folds as line breaks. The API server parses apply
+/// bodies as YAML. These characters can only occur inside strings.
+fn escape_for_yaml(json: String) -> String {
     let is_special = |c: char| matches!(c, '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{fffe}' | '\u{ffff}');
     if !json.contains(is_special) {
         return json;
@@ -160,7 +154,7 @@ fn plain_yaml(json: String) -> String {
     out
 }
 
-/// A text as a part of a path or query.
+/// Percent-encodes a path segment or query value.
 pub(crate) fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {
@@ -177,21 +171,21 @@ pub(crate) fn escaped(text: &str) -> String {
 pub(crate) mod tests {
     use super::*;
 
-    /// An API server that never answers a PATCH, and everything else at once.
-    pub(crate) fn hangs_at_patches() -> Client {
-        let answer = |request: Request<Body>| async move {
+    /// An API server that never responds to a PATCH and responds to everything else immediately.
+    pub(crate) fn hangs_on_patch() -> Client {
+        let exchange = |request: Request<Body>| async move {
             if request.method() == Method::PATCH {
                 std::future::pending::<()>().await;
             }
             let found = serde_json::json!({"metadata": {"name": "x", "resourceVersion": "1"}, "spec": {}});
             Ok::<_, std::convert::Infallible>(http::Response::new(Body::from(found.to_string().into_bytes())))
         };
-        Client::new(tower::service_fn(answer), "default")
+        Client::new(tower::service_fn(exchange), "default")
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_whose_turn_does_not_come_ends_in_its_time() {
-        let api = Api::new(hangs_at_patches());
+    async fn queued_request_times_out() {
+        let api = Api::new(hangs_on_patch());
         let body = Json::Null;
         let hangs = || api.call(Call::with(Method::PATCH, "/x".into(), APPLY, &body));
         let start = tokio::time::Instant::now();
@@ -203,16 +197,16 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_yaml_would_fold_or_refuse_is_escaped() {
+    fn escapes_characters_that_yaml_would_fold_or_reject() {
         let text = "a \u{2028} b\u{85}c\u{7f}\u{ffff}\u{2029}";
         let json = serde_json::json!({"data": {text: text, "plain": "\u{1f600} é \\u2028"}});
-        let sent = plain_yaml(json.to_string());
+        let sent = escape_for_yaml(json.to_string());
         assert!(sent.contains(r#""a \u2028 b\u0085c\u007f\uffff\u2029""#), "{sent}");
         assert_eq!(serde_json::from_str::<Json>(&sent).ok(), Some(json));
     }
 
     #[test]
-    fn names_can_t_leave_their_place_in_a_path() {
+    fn percent_encodes_path_separators() {
         assert_eq!(escaped("system:a/b?c"), "system%3Aa%2Fb%3Fc");
     }
 }

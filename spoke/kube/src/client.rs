@@ -1,5 +1,5 @@
-//! The client of an API server: kube's, over connections that notice when the other side is gone. A watch may be quiet
-//! for as long as it likes, and nothing else would tell a quiet one from one that leads nowhere.
+//! Builds the kube client with TCP keepalive. A watch can be idle indefinitely, so keepalive is the only way to tell an
+//! idle connection from a dead one.
 
 use std::time::Duration;
 
@@ -12,11 +12,8 @@ use kube::{Client, Config, Error};
 use proto_model::limits;
 use tower::{BoxError, ServiceBuilder};
 
-/// Makes a client. It tries nothing again by itself: who waits, and for how long, is decided where it is known what a
-/// request is for, and a request that waits would keep others from their turn.
-///
-/// # Errors
-/// The settings make none.
+/// The client never retries: `spoke_core` knows what a request is for and decides when to retry. A retry here would
+/// hold a slot that other requests are waiting for.
 pub(crate) fn client(config: Config) -> Result<Client, Error> {
     if let Some(proxy_url) = &config.proxy_url {
         return Err(Error::ProxyProtocolUnsupported { proxy_url: Box::new(proxy_url.clone()) });
@@ -34,7 +31,7 @@ pub(crate) fn client(config: Config) -> Result<Client, Error> {
 
 fn connector() -> HttpConnector {
     let mut connector = HttpConnector::new();
-    // TLS lies above it.
+    // The TLS connector wraps this one.
     connector.enforce_http(false);
     connector.set_nodelay(true);
     connector.set_keepalive(Some(Duration::from_secs(limits::API_KEEPALIVE_SECS)));

@@ -1,115 +1,104 @@
-//! The port's implementation: what belongs to one connection.
+//! [`KubeCluster`]: implements the `Cluster` trait on top of one API server connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use http::header::USER_AGENT;
 use http::{HeaderValue, Method};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
+use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use spoke_core::port::{Answer, Cluster, Depth, Failure, Kind, Live, Note, Op, Outcome, Reason, Sink, Write};
 
 use crate::api::{Api, Call, JSON};
 use crate::client::client;
 use crate::discovery::Discovery;
-use crate::failure::{Chain, Subject, plain};
+use crate::failure::{Chain, Subject, new_failure};
 use crate::lease::Lease;
+use crate::recorder::Recorder;
 use crate::secrets::Secrets;
-use crate::recorder::Voice;
 use crate::watch::Watches;
 
-/// What this program calls itself.
-const AGENT: &str = concat!("drover-spoke/", env!("CARGO_PKG_VERSION"));
+const USER_AGENT_VALUE: &str = concat!("drover-spoke/", env!("CARGO_PKG_VERSION"));
 
-/// How the API server is reached.
+/// Where the API server's address and credentials come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// A kubeconfig file, and a context other than its current one.
     Kubeconfig {
-        /// The file.
         path: PathBuf,
-        /// Name of the context.
+        /// Defaults to the current context.
         context: Option<String>,
     },
     /// The service account of the pod that this process runs in.
     InCluster,
 }
 
-/// Why no client could be made.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// The kubeconfig can't be read or lacks something.
-    #[error("kubeconfig {path}: {why}")]
-    Kubeconfig {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        why: String,
-    },
-    /// Not in a pod, or without a service account.
-    #[error("no service account of a pod: {0}; give a kubeconfig outside of a cluster")]
+    #[error("kubeconfig {path}: {reason}")]
+    Kubeconfig { path: PathBuf, reason: String },
+    /// The process is not in a pod, or the pod has no service account.
+    #[error("cannot use the pod's service account: {0}; outside a cluster, pass a kubeconfig")]
     InCluster(String),
-    /// The settings make no client.
-    #[error("no client can be made: {0}")]
+    #[error("cannot create the Kubernetes client: {0}")]
     Client(String),
 }
 
-/// A real cluster. Its watches end with it.
+/// A real cluster. Dropping it stops its watches.
 pub struct KubeCluster {
     inner: Arc<Inner>,
 }
 
-/// What requests and watches share.
+/// State shared by requests and watches.
 pub(crate) struct Inner {
     pub(crate) api: Api,
-    /// For what must not wait until others have their answers.
-    pub(crate) urgent: Api,
-    /// For the ledger, without which nothing goes on.
-    pub(crate) records: Api,
+    /// Has its own concurrency limit, so that Lease renewals never queue behind applies.
+    pub(crate) lease_api: Api,
+    /// Has its own concurrency limit, because all other work waits for ledger writes.
+    pub(crate) ledger_api: Api,
     pub(crate) discovery: Discovery,
     pub(crate) watches: Watches,
-    /// Whether the Lease was held when it was asked for last.
+    /// Whether the last Lease request succeeded.
     was_held: AtomicBool,
-    /// uid of the cluster whose ledger was read last.
+    /// uid of the cluster whose ledger was last loaded.
     uid: Mutex<String>,
     secrets: Secrets,
     lease: Lease,
-    voice: Voice,
+    recorder: Recorder,
 }
 
 impl KubeCluster {
-    /// Makes a client; nothing is asked of the API server yet. A process-wide rustls provider
-    /// must be installed before. `folder` is this spoke's alone, and takes the packs of the ledger
-    /// for which the cluster has no room; it is made when it is needed.
+    /// Creates the client without contacting the API server. A process-wide rustls provider must already be installed.
+    /// `folder` stores ledger data that does not fit in the cluster; it must not be shared with another spoke and is
+    /// created on demand.
     ///
     /// # Errors
-    /// The kubeconfig or service account can't be used.
+    /// The kubeconfig or service account is unusable.
     pub async fn connect(access: &Access, folder: PathBuf) -> Result<Self, ConnectError> {
         let mut config = match access {
             Access::Kubeconfig { path, context } => {
-                let wrong = |error: kube::config::KubeconfigError| ConnectError::Kubeconfig {
+                let invalid = |error: kube::config::KubeconfigError| ConnectError::Kubeconfig {
                     path: path.clone(),
-                    why: Chain(&error).to_string(),
+                    reason: Chain(&error).to_string(),
                 };
-                let kubeconfig = Kubeconfig::read_from(path).map_err(wrong)?;
+                let kubeconfig = Kubeconfig::read_from(path).map_err(invalid)?;
                 let options = KubeConfigOptions { context: context.clone(), ..KubeConfigOptions::default() };
-                Config::from_custom_kubeconfig(kubeconfig, &options).await.map_err(wrong)?
+                Config::from_custom_kubeconfig(kubeconfig, &options).await.map_err(invalid)?
             }
             Access::InCluster => {
                 Config::incluster().map_err(|error| ConnectError::InCluster(Chain(&error).to_string()))?
             }
         };
-        // Audit logs and managed fields tell clients apart by this.
-        config.headers.push((USER_AGENT, HeaderValue::from_static(AGENT)));
+        // Identifies the spoke in audit logs and managedFields.
+        config.headers.push((USER_AGENT, HeaderValue::from_static(USER_AGENT_VALUE)));
         let client = client(config).map_err(|error| ConnectError::Client(Chain(&error).to_string()))?;
-        Ok(Self::over(client, folder))
+        Ok(Self::with_client(client, folder))
     }
 
-    /// The cluster behind a client.
-    fn over(client: Client, folder: PathBuf) -> Self {
+    fn with_client(client: Client, folder: PathBuf) -> Self {
         Self { inner: Arc::new(Inner::new(client, folder)) }
     }
 }
@@ -124,8 +113,8 @@ impl Inner {
     pub(crate) fn new(client: Client, folder: PathBuf) -> Self {
         let api = Api::new(client);
         Self {
-            urgent: api.apart(),
-            records: api.apart(),
+            lease_api: api.with_own_limit(),
+            ledger_api: api.with_own_limit(),
             api,
             discovery: Discovery::default(),
             watches: Watches::default(),
@@ -133,11 +122,11 @@ impl Inner {
             uid: Mutex::default(),
             secrets: Secrets::new(folder),
             lease: Lease::default(),
-            voice: Voice::default(),
+            recorder: Recorder::default(),
         }
     }
 
-    /// Makes something in the system namespace, and that namespace first where it is missing.
+    /// Writes an object in the system namespace, creating the namespace if it is missing.
     pub(crate) async fn in_system_namespace(
         &self,
         api: &Api,
@@ -155,16 +144,16 @@ impl Inner {
                 self.ensure_namespace(api, &subject.namespace).await.map_err(crate::failure::Error::Failed)?;
                 api.call(call()).await
             }
-            answer => answer,
+            result => result,
         }
     }
 
-    /// Whether another cluster answers now than the one whose ledger was read: one that was installed anew keeps its
-    /// address, and may keep its certificates.
-    pub(crate) async fn is_another(&self) -> Result<bool, Failure> {
-        let known = self.uid.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        // Before the ledger was read there is nothing that could be another's.
-        Ok(!known.is_empty() && known != self.uid(&self.urgent).await?)
+    /// Whether the cluster has been replaced since the ledger was loaded. A reinstalled cluster keeps its address and
+    /// may keep its certificates.
+    pub(crate) async fn is_replaced(&self) -> Result<bool, Failure> {
+        let known = self.uid.lock().clone();
+        // There is nothing to compare with before the ledger has been loaded.
+        Ok(!known.is_empty() && known != self.uid(&self.lease_api).await?)
     }
 
     async fn uid(&self, api: &Api) -> Result<String, Failure> {
@@ -178,7 +167,7 @@ impl Inner {
         let found = found.map_err(|error| error.failure(&subject))?;
         match found["metadata"]["uid"].as_str() {
             Some(uid) => Ok(uid.into()),
-            None => Err(plain(Reason::Server, "namespace kube-system has no uid")),
+            None => Err(new_failure(Reason::Server, "namespace kube-system has no uid")),
         }
     }
 }
@@ -187,7 +176,7 @@ impl Cluster for KubeCluster {
     fn uid(&self) -> Answer<'_, Result<String, Failure>> {
         Box::pin(async move {
             let uid = self.inner.uid(&self.inner.api).await?;
-            self.inner.uid.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&uid);
+            self.inner.uid.lock().clone_from(&uid);
             Ok(uid)
         })
     }
@@ -212,22 +201,22 @@ impl Cluster for KubeCluster {
         Box::pin(async move {
             let held = self.inner.lease.renew(&self.inner, &holder, secs).await;
             let is_held = held == Ok(true) && secs > 0;
-            // Once it was lost, the ledger is read anew before anything is written to it.
+            // Flush only while the Lease is held continuously: after a loss, the ledger must be reloaded first.
             if self.inner.was_held.swap(is_held, Ordering::Relaxed) && is_held {
-                // It may take long, and the Lease waits for nobody.
+                // In a separate task, because flushing can be slow and must not delay the Lease.
                 let inner = Arc::clone(&self.inner);
-                tokio::spawn(async move { inner.secrets.catch_up(&inner).await });
+                tokio::spawn(async move { inner.secrets.flush_in_background(&inner).await });
             }
             held
         })
     }
 
     fn ledger_trouble(&self) -> String {
-        self.inner.secrets.trouble()
+        self.inner.secrets.spill_reason()
     }
 
     fn kinds(&self) -> Answer<'_, Result<BTreeSet<Kind>, Failure>> {
-        Box::pin(self.inner.discovery.all(&self.inner.api))
+        Box::pin(self.inner.discovery.listable_kinds(&self.inner.api))
     }
 
     fn owned(&self, kind: Kind) -> Answer<'_, Result<Vec<Live>, Failure>> {
@@ -235,15 +224,15 @@ impl Cluster for KubeCluster {
     }
 
     fn tell(&self, note: Note) -> Answer<'_, Result<(), Failure>> {
-        Box::pin(async move { self.inner.voice.tell(&self.inner, &note).await })
+        Box::pin(async move { self.inner.recorder.create_event(&self.inner, &note).await })
     }
 
     fn publish(&self, data: BTreeMap<String, String>) -> Answer<'_, Result<(), Failure>> {
-        Box::pin(async move { self.inner.voice.publish(&self.inner, &data).await })
+        Box::pin(async move { self.inner.recorder.publish(&self.inner, &data).await })
     }
 }
 
-/// An empty body that some requests need.
+/// Content type and body of an empty `DeleteOptions`.
 pub(crate) fn delete_options() -> (&'static str, Json) {
     (JSON, json!({"apiVersion": "v1", "kind": "DeleteOptions"}))
 }
@@ -253,11 +242,11 @@ mod tests {
     use proto_model::limits;
 
     use super::*;
-    use crate::api::tests::hangs_at_patches;
+    use crate::api::tests::hangs_on_patch;
 
     #[tokio::test(start_paused = true)]
-    async fn a_renewal_waits_for_no_apply_that_hangs() {
-        let cluster = KubeCluster::over(hangs_at_patches(), PathBuf::new());
+    async fn lease_renewal_does_not_queue_behind_stuck_applies() {
+        let cluster = KubeCluster::with_client(hangs_on_patch(), PathBuf::new());
         let body = Json::Null;
         let hangs = || cluster.inner.api.call(Call::with(Method::PATCH, "/x".into(), JSON, &body));
         let all =

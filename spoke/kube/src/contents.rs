@@ -1,4 +1,5 @@
-//! What a namespace holds, or what is of a defined kind: metadata lists, a page at a time.
+//! Lists the objects in a namespace, or the custom resources of a CRD, before it is deleted. Uses paged metadata-only
+//! lists.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,29 +13,30 @@ use spoke_core::port::{Failure, Kind, Outcome, Reason};
 use crate::api::{Api, Call, METADATA_LIST, escaped};
 use crate::cluster::Inner;
 use crate::discovery::Resource;
-use crate::failure::{Subject, plain};
+use crate::failure::{Subject, new_failure};
 
 impl Inner {
-    /// Looks through a namespace, or through the objects of a definition.
+    /// Checks what would be deleted together with the namespace or CRD `of`.
     pub(crate) async fn contents(
         &self,
         api: &Api,
         of: &Identity,
         inventoried: Arc<BTreeSet<String>>,
     ) -> Result<Outcome, Failure> {
-        let time = Duration::from_secs(limits::CONTENTS_SECS_MAX);
+        let timeout = Duration::from_secs(limits::CONTENTS_SECS_MAX);
         let survey = async {
             if of.kind.is("", "Namespace") {
                 self.survey_namespace(api, &of.name, inventoried).await
             } else {
-                self.survey_definition(api, of, inventoried).await
+                self.survey_crd(api, of, inventoried).await
             }
         };
-        match tokio::time::timeout(time, survey).await {
+        match tokio::time::timeout(timeout, survey).await {
             Ok(contents) => contents.map(Outcome::Contents),
-            Err(_) => {
-                Err(plain(Reason::Unreachable, format!("looking through {of} took longer than {} s", time.as_secs())))
-            }
+            Err(_) => Err(new_failure(
+                Reason::Unreachable,
+                format!("listing the contents of {of} took longer than {} s", timeout.as_secs()),
+            )),
         }
     }
 
@@ -45,15 +47,15 @@ impl Inner {
         inventoried: Arc<BTreeSet<String>>,
     ) -> Result<Contents, Failure> {
         let mut survey = Survey::new(inventoried);
-        let (kinds, unclear) = self.discovery.of_namespaces(&self.api).await?;
-        for any in unclear {
-            survey.cannot_list(any.kind, "the API server that has it does not answer; see `kubectl get apiservices`");
+        let (kinds, unavailable) = self.discovery.namespaced_kinds(&self.api).await?;
+        for any in unavailable {
+            survey.cannot_list(any.kind, "its aggregated API server is unavailable; see `kubectl get apiservices`");
         }
         for listed in kinds {
             if listed.can_list {
                 self.survey_kind(api, &mut survey, &listed.resource, namespace).await?;
             } else {
-                survey.cannot_list(listed.resource.kind.kind, "it offers no list");
+                survey.cannot_list(listed.resource.kind.kind, "it does not support the list verb");
             }
             if survey.is_decided() {
                 break;
@@ -62,7 +64,7 @@ impl Inner {
         Ok(survey.finish())
     }
 
-    async fn survey_definition(
+    async fn survey_crd(
         &self,
         api: &Api,
         of: &Identity,
@@ -81,23 +83,23 @@ impl Inner {
             Err(error) => return Err(error.failure(&subject)),
         };
         let mut survey = Survey::new(inventoried);
-        // What was never established never had an object.
+        // A CRD that was never established has no objects.
         if !is_established(&definition) {
             return Ok(survey.finish());
         }
-        match defined(&definition) {
+        match served_resource(&definition) {
             Some(resource) => self.survey_kind(api, &mut survey, &resource, "").await?,
             None => {
                 let text = |pointer| definition.pointer(pointer).and_then(Json::as_str).unwrap_or_default().to_owned();
                 let kind = GroupKind { group: text("/spec/group"), kind: text("/spec/names/kind") };
-                survey.cannot_list(kind, "no version of it is served");
+                survey.cannot_list(kind, "none of its versions is served");
             }
         }
         Ok(survey.finish())
     }
 
-    /// Lists one kind, until something foreign is found. That the server refuses the list says that
-    /// nobody can know; that it does not answer is a failure of the whole.
+    /// Lists one kind until a foreign object is found. A rejected list marks the kind as unknown; an unreachable or
+    /// throttling server fails the whole check.
     async fn survey_kind(
         &self,
         api: &Api,
@@ -105,8 +107,12 @@ impl Inner {
         resource: &Resource,
         namespace: &str,
     ) -> Result<(), Failure> {
-        let subject =
-            Subject { verb: "list", resource: resource.named(), namespace: namespace.into(), ..Subject::default() };
+        let subject = Subject {
+            verb: "list",
+            resource: resource.qualified_name(),
+            namespace: namespace.into(),
+            ..Subject::default()
+        };
         let kind = &resource.kind.kind;
         let base = format!("{}?limit={}", resource.path(namespace, ""), limits::API_PAGE_OBJECTS);
         let mut path = base.clone();
@@ -114,12 +120,12 @@ impl Inner {
             let call = Call { accept: METADATA_LIST, ..Call::get(path.as_str()) };
             let page = match api.call(call).await {
                 Ok(page) => page,
-                // Gone since the kinds were asked for, and its objects with it.
+                // The kind was removed after discovery, together with its objects.
                 Err(error) if error.is_code(404) => return Ok(()),
                 Err(error) => {
                     let failure = self.failed(error, &subject, resource);
-                    let is_passing = matches!(failure.reason, Reason::Unreachable | Reason::Throttled);
-                    if is_passing {
+                    let is_transient = matches!(failure.reason, Reason::Unreachable | Reason::Throttled);
+                    if is_transient {
                         return Err(failure);
                     }
                     survey.cannot_list(kind.clone(), failure.message);
@@ -142,8 +148,8 @@ fn is_established(definition: &Json) -> bool {
     conditions.into_iter().any(|one| one["type"] == "Established" && one["status"] == "True")
 }
 
-/// The kind of a definition, at a version that is served.
-fn defined(definition: &Json) -> Option<Resource> {
+/// The resource that a CRD defines, at a served version.
+fn served_resource(definition: &Json) -> Option<Resource> {
     let text = |pointer| definition.pointer(pointer).and_then(Json::as_str).map(str::to_owned);
     let versions = definition["spec"]["versions"].as_array().into_iter().flatten();
     let served = versions.into_iter().find(|version| version["served"] == true)?;
@@ -165,16 +171,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_definition_is_listed_at_a_version_that_is_served() {
+    fn lists_crd_at_a_served_version() {
         let mut definition = json!({
             "spec": {"group": "example.com", "scope": "Namespaced", "names": {"kind": "Widget", "plural": "widgets"},
                 "versions": [{"name": "v1", "served": false}, {"name": "v2", "served": true}]},
             "status": {"conditions": [{"type": "Established", "status": "True"}]}});
-        let path = defined(&definition).map(|resource| resource.path("", ""));
+        let path = served_resource(&definition).map(|resource| resource.path("", ""));
         assert_eq!(path.as_deref(), Some("/apis/example.com/v2/widgets"));
         assert!(is_established(&definition));
         definition["spec"]["versions"][1]["served"] = false.into();
-        assert_eq!(defined(&definition), None);
+        assert_eq!(served_resource(&definition), None);
         definition["status"]["conditions"][0]["status"] = "False".into();
         assert!(!is_established(&definition));
     }

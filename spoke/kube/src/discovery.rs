@@ -1,43 +1,42 @@
-//! Which kinds the API server has, asked for by group and version and remembered for a while.
+//! API discovery: maps kinds to resources, with a time-limited cache per group and version.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use proto_model::{GroupKind, limits};
 use serde_json::Value as Json;
 use spoke_core::port::{Failure, Kind, Reason};
 
 use crate::api::{Api, Call, DISCOVERY, escaped};
-use crate::failure::{Subject, plain};
+use crate::failure::{Subject, new_failure};
 
-/// How a kind is reached.
+/// The REST resource of a kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Resource {
     pub(crate) kind: Kind,
     pub(crate) plural: String,
     pub(crate) namespaced: bool,
-    /// Whether it has a status subresource, as far as that was asked for.
+    /// Whether it has a status subresource. Only set by per-group discovery.
     pub(crate) status: bool,
 }
 
-/// A kind whose objects go with their namespace.
+/// A kind whose objects are deleted with their namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct OfNamespaces {
+pub(crate) struct NamespacedKind {
     pub(crate) resource: Resource,
     pub(crate) can_list: bool,
 }
 
 impl Resource {
-    /// `deployments.apps`, as messages name it.
-    pub(crate) fn named(&self) -> String {
+    /// The name used in messages, such as `deployments.apps`.
+    pub(crate) fn qualified_name(&self) -> String {
         match self.kind.kind.group.as_str() {
             "" => self.plural.clone(),
             group => format!("{}.{group}", self.plural),
         }
     }
 
-    /// Group and version in one, as manifests write them.
     pub(crate) fn api_version(&self) -> String {
         match self.kind.kind.group.as_str() {
             "" => self.kind.version.clone(),
@@ -45,8 +44,7 @@ impl Resource {
         }
     }
 
-    /// The path of one object, or of all where `name` is empty; of all namespaces where
-    /// `namespace` is.
+    /// The path of one object. An empty `name` gives the collection; an empty `namespace` covers all namespaces.
     pub(crate) fn path(&self, namespace: &str, name: &str) -> String {
         let mut path = group_path(&self.kind.kind.group, &self.kind.version);
         if self.namespaced && !namespace.is_empty() {
@@ -63,7 +61,6 @@ impl Resource {
     }
 }
 
-/// The path of a group's version.
 fn group_path(group: &str, version: &str) -> String {
     if group.is_empty() {
         format!("/api/{}", escaped(version))
@@ -77,52 +74,47 @@ struct Entry {
     resources: BTreeMap<String, Resource>,
 }
 
-/// What is known of the server's kinds.
 #[derive(Default)]
 pub(crate) struct Discovery {
     entries: Mutex<BTreeMap<(String, String), Entry>>,
 }
 
 impl Discovery {
-    fn entries(&self) -> MutexGuard<'_, BTreeMap<(String, String), Entry>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Finds a kind. That it is missing is never remembered.
+    /// Finds a kind. Missing kinds are never cached.
     pub(crate) async fn find(&self, api: &Api, kind: &Kind) -> Result<Resource, Failure> {
-        self.find_as_of(api, kind, limits::DISCOVERY_SECS_MAX).await
+        self.find_with_max_age(api, kind, limits::DISCOVERY_SECS_MAX).await
     }
 
-    /// Finds a kind that may have come or gone: the server goes on telling one for a moment after its definition is
-    /// gone, and nothing would contradict an answer that was remembered then.
-    pub(crate) async fn find_now(&self, api: &Api, kind: &Kind) -> Result<Resource, Failure> {
-        self.find_as_of(api, kind, limits::DISCOVERY_ANEW_SECS).await
+    /// Finds a kind that may just have been added or removed, using only a very recent cache entry. The server still
+    /// lists a kind for a moment after its CRD is deleted, and nothing would invalidate an entry cached at that time.
+    pub(crate) async fn find_fresh(&self, api: &Api, kind: &Kind) -> Result<Resource, Failure> {
+        self.find_with_max_age(api, kind, limits::DISCOVERY_ANEW_SECS).await
     }
 
-    async fn find_as_of(&self, api: &Api, kind: &Kind, secs_max: u64) -> Result<Resource, Failure> {
+    async fn find_with_max_age(&self, api: &Api, kind: &Kind, secs_max: u64) -> Result<Resource, Failure> {
         let key = (kind.kind.group.clone(), kind.version.clone());
-        let fresh = Duration::from_secs(secs_max);
-        if let Some(entry) = self.entries().get(&key)
-            && entry.at.elapsed() < fresh
+        let max_age = Duration::from_secs(secs_max);
+        if let Some(entry) = self.entries.lock().get(&key)
+            && entry.at.elapsed() < max_age
             && let Some(resource) = entry.resources.get(&kind.kind.kind)
         {
             return Ok(resource.clone());
         }
         let resources = fetch(api, &kind.kind.group, &kind.version).await?;
         let found = resources.get(&kind.kind.kind).cloned();
-        let mut entries = self.entries();
+        let mut entries = self.entries.lock();
         if entries.len() >= limits::DISCOVERY_ENTRIES_MAX {
             entries.clear();
         }
         entries.insert(key, Entry { at: Instant::now(), resources });
-        found.ok_or_else(|| missing(kind))
+        found.ok_or_else(|| no_such_kind(kind))
     }
 
-    /// Finds a kind at a version, or, where that is served no more, at another one: its objects are still there.
+    /// Finds a kind at the given version, or at another one if that is no longer served: its objects still exist.
     pub(crate) async fn find_served(&self, api: &Api, kind: &Kind) -> Result<Resource, Failure> {
         match self.find(api, kind).await {
             Err(failure) if failure.reason == Reason::NoSuchKind => match self.find_any(api, &kind.kind).await {
-                // This one names the version.
+                // Prefer the first error, which names the version.
                 Err(other) if other.reason == Reason::NoSuchKind => Err(failure),
                 found => found,
             },
@@ -130,17 +122,17 @@ impl Discovery {
         }
     }
 
-    /// Finds a kind at any version, the group's preferred first.
+    /// Finds a kind at any version, trying the group's preferred version first.
     pub(crate) async fn find_any(&self, api: &Api, kind: &GroupKind) -> Result<Resource, Failure> {
         let unversioned = Kind { kind: kind.clone(), version: "any version".into() };
         if kind.group.is_empty() {
-            return Err(missing(&unversioned));
+            return Err(no_such_kind(&unversioned));
         }
         let subject = discovery_subject(&kind.group);
         let path = format!("/apis/{}", escaped(&kind.group));
         let group = match api.call(Call::get(path)).await {
-            Err(error) if error.is_code(404) => return Err(missing(&unversioned)),
-            answer => answer.map_err(|error| error.failure(&subject))?,
+            Err(error) if error.is_code(404) => return Err(no_such_kind(&unversioned)),
+            response => response.map_err(|error| error.failure(&subject))?,
         };
         let preferred = group["preferredVersion"]["version"].as_str();
         let all = group["versions"].as_array().into_iter().flatten().filter_map(|v| v["version"].as_str());
@@ -155,44 +147,43 @@ impl Discovery {
                 found => return found,
             }
         }
-        Err(missing(&unversioned))
+        Err(no_such_kind(&unversioned))
     }
 
-    /// Forgets what is known of a group: its kinds may have changed.
-    pub(crate) fn forget(&self, group: &str) {
-        self.entries().retain(|(known, _), _| known != group);
+    /// Drops the cache entries of a group whose kinds may have changed.
+    pub(crate) fn invalidate(&self, group: &str) {
+        self.entries.lock().retain(|(known, _), _| known != group);
     }
 
-    /// All kinds that can be listed, each at its preferred version; and [`ANY_KIND`] of groups of which nobody can tell
-    /// what they have.
-    pub(crate) async fn all(&self, api: &Api) -> Result<BTreeSet<Kind>, Failure> {
+    /// All listable kinds at their preferred versions, plus [`ANY_KIND`] for each unavailable group.
+    pub(crate) async fn listable_kinds(&self, api: &Api) -> Result<BTreeSet<Kind>, Failure> {
         let mut kinds = BTreeMap::new();
-        for answer in everything(api).await? {
-            listable(&answer, &mut kinds);
-            kinds.extend(unknown(&answer).map(|any| (any.kind, any.version)));
+        for response in fetch_aggregated(api).await? {
+            listable(&response, &mut kinds);
+            kinds.extend(unavailable_groups(&response).map(|any| (any.kind, any.version)));
         }
         Ok(kinds.into_iter().map(|(kind, version)| Kind { kind, version }).collect())
     }
 
-    /// All kinds of which objects are deleted with their namespace, each at its preferred version; and [`ANY_KIND`] of
-    /// groups of which nobody can tell what they have.
-    pub(crate) async fn of_namespaces(&self, api: &Api) -> Result<(Vec<OfNamespaces>, Vec<Kind>), Failure> {
-        let (mut kinds, mut unclear) = (BTreeMap::new(), Vec::new());
-        for answer in everything(api).await? {
-            deletable(&answer, &mut kinds);
-            unclear.extend(unknown(&answer));
+    /// All kinds that are deleted with their namespace, at their preferred versions, and [`ANY_KIND`] for each
+    /// unavailable group.
+    pub(crate) async fn namespaced_kinds(&self, api: &Api) -> Result<(Vec<NamespacedKind>, Vec<Kind>), Failure> {
+        let (mut kinds, mut unavailable) = (BTreeMap::new(), Vec::new());
+        for response in fetch_aggregated(api).await? {
+            deletable(&response, &mut kinds);
+            unavailable.extend(unavailable_groups(&response));
         }
-        Ok((kinds.into_values().collect(), unclear))
+        Ok((kinds.into_values().collect(), unavailable))
     }
 
-    /// The kinds that [`ANY_KIND`] stands for, as far as they can be listed.
-    pub(crate) async fn behind(&self, api: &Api, any: &Kind) -> Result<Vec<Kind>, Failure> {
+    /// Resolves an [`ANY_KIND`] placeholder to the listable kinds of its group and version.
+    pub(crate) async fn expand_placeholder(&self, api: &Api, any: &Kind) -> Result<Vec<Kind>, Failure> {
         let Kind { kind: GroupKind { group, .. }, version } = any;
-        let answer = match api.call(Call::get(group_path(group, version))).await {
+        let response = match api.call(Call::get(group_path(group, version))).await {
             Err(error) if error.is_code(404) => return Ok(Vec::new()),
-            answer => answer.map_err(|error| error.failure(&discovery_subject(group)))?,
+            response => response.map_err(|error| error.failure(&discovery_subject(group)))?,
         };
-        let named = list(&answer["resources"]).filter(|resource| offers(resource, &["list"]));
+        let named = list(&response["resources"]).filter(|resource| supports(resource, &["list"]));
         let named = named.filter_map(|resource| resource["kind"].as_str());
         Ok(named
             .map(|kind| Kind { kind: GroupKind { kind: kind.into(), ..any.kind.clone() }, ..any.clone() })
@@ -200,27 +191,27 @@ impl Discovery {
     }
 }
 
-/// What the server says of all its kinds.
-async fn everything(api: &Api) -> Result<Vec<Json>, Failure> {
-    let mut answers = Vec::new();
+/// Fetches the aggregated discovery documents.
+async fn fetch_aggregated(api: &Api) -> Result<Vec<Json>, Failure> {
+    let mut responses = Vec::new();
     for path in ["/api", "/apis"] {
         let call = Call { accept: DISCOVERY, ..Call::get(path) };
         let subject = discovery_subject("");
-        let answer = api.call(call).await.map_err(|error| error.failure(&subject))?;
-        if answer["kind"] != "APIGroupDiscoveryList" {
-            return Err(plain(
+        let response = api.call(call).await.map_err(|error| error.failure(&subject))?;
+        if response["kind"] != "APIGroupDiscoveryList" {
+            return Err(new_failure(
                 Reason::Server,
-                "the API server does not tell all its kinds at once (aggregated discovery): Kubernetes 1.30 or newer is needed",
+                "the API server does not support aggregated discovery; Kubernetes 1.30 or newer is required",
             ));
         }
-        answers.push(answer);
+        responses.push(response);
     }
-    Ok(answers)
+    Ok(responses)
 }
 
-/// What a kind offers, by verb; with its group and version.
-fn each_resource(answer: &Json) -> impl Iterator<Item = (&str, &str, &Json)> {
-    list(&answer["items"]).flat_map(move |group| {
+/// Iterates over the group, version and resource entries of an aggregated discovery document.
+fn each_resource(response: &Json) -> impl Iterator<Item = (&str, &str, &Json)> {
+    list(&response["items"]).flat_map(move |group| {
         let name = group["metadata"]["name"].as_str().unwrap_or_default();
         list(&group["versions"]).flat_map(move |version| {
             let of = version["version"].as_str().unwrap_or_default();
@@ -229,13 +220,13 @@ fn each_resource(answer: &Json) -> impl Iterator<Item = (&str, &str, &Json)> {
     })
 }
 
-/// The name that stands for all kinds of a group and version of which nothing is known.
+/// Placeholder for all kinds of a group and version whose discovery is unavailable.
 pub(crate) const ANY_KIND: &str = "*";
 
-/// Groups of which the server knows nothing now, each as [`ANY_KIND`]: whoever serves them has not answered since it
-/// started, and their kinds are missing from its list as if there were none.
-fn unknown(answer: &Json) -> impl Iterator<Item = Kind> {
-    list(&answer["items"]).flat_map(|group| {
+/// Returns [`ANY_KIND`] for each group version whose aggregated API server has not responded since the API server
+/// started. Discovery lists no kinds for these, although some may exist.
+fn unavailable_groups(response: &Json) -> impl Iterator<Item = Kind> {
+    list(&response["items"]).flat_map(|group| {
         let name = group["metadata"]["name"].as_str().unwrap_or_default();
         let stale = list(&group["versions"]).filter(|version| version["freshness"] == "Stale");
         let empty = stale.filter(|version| list(&version["resources"]).next().is_none());
@@ -250,21 +241,21 @@ fn list(value: &Json) -> std::slice::Iter<'_, Json> {
     value.as_array().map(Vec::as_slice).unwrap_or_default().iter()
 }
 
-fn offers(resource: &Json, verbs: &[&str]) -> bool {
+fn supports(resource: &Json, verbs: &[&str]) -> bool {
     let all = resource["verbs"].as_array().into_iter().flatten();
     all.into_iter().any(|verb| verbs.iter().any(|wanted| verb == wanted))
 }
 
-fn deletable(answer: &Json, kinds: &mut BTreeMap<GroupKind, OfNamespaces>) {
-    for (group, version, resource) in each_resource(answer) {
-        let is_of_namespaces = resource["scope"] == "Namespaced" && offers(resource, &["delete", "deletecollection"]);
+fn deletable(response: &Json, kinds: &mut BTreeMap<GroupKind, NamespacedKind>) {
+    for (group, version, resource) in each_resource(response) {
+        let is_deletable = resource["scope"] == "Namespaced" && supports(resource, &["delete", "deletecollection"]);
         let names = (resource["responseKind"]["kind"].as_str(), resource["resource"].as_str());
-        let (Some(kind), Some(plural), true) = (names.0, names.1, is_of_namespaces) else {
+        let (Some(kind), Some(plural), true) = (names.0, names.1, is_deletable) else {
             continue;
         };
         let kind = GroupKind { group: group.into(), kind: kind.into() };
-        kinds.entry(kind.clone()).or_insert_with(|| OfNamespaces {
-            can_list: offers(resource, &["list"]),
+        kinds.entry(kind.clone()).or_insert_with(|| NamespacedKind {
+            can_list: supports(resource, &["list"]),
             resource: Resource {
                 kind: Kind { kind, version: version.into() },
                 plural: plural.into(),
@@ -275,9 +266,9 @@ fn deletable(answer: &Json, kinds: &mut BTreeMap<GroupKind, OfNamespaces>) {
     }
 }
 
-fn listable(answer: &Json, kinds: &mut BTreeMap<GroupKind, String>) {
-    for (group, version, resource) in each_resource(answer) {
-        if let (true, Some(kind)) = (offers(resource, &["list"]), resource["responseKind"]["kind"].as_str()) {
+fn listable(response: &Json, kinds: &mut BTreeMap<GroupKind, String>) {
+    for (group, version, resource) in each_resource(response) {
+        if let (true, Some(kind)) = (supports(resource, &["list"]), resource["responseKind"]["kind"].as_str()) {
             let kind = GroupKind { group: group.into(), kind: kind.into() };
             kinds.entry(kind).or_insert_with(|| version.into());
         }
@@ -285,16 +276,16 @@ fn listable(answer: &Json, kinds: &mut BTreeMap<GroupKind, String>) {
 }
 
 async fn fetch(api: &Api, group: &str, version: &str) -> Result<BTreeMap<String, Resource>, Failure> {
-    let answer = match api.call(Call::get(group_path(group, version))).await {
+    let response = match api.call(Call::get(group_path(group, version))).await {
         Err(error) if error.is_code(404) => return Ok(BTreeMap::new()),
-        answer => answer.map_err(|error| error.failure(&discovery_subject(group)))?,
+        response => response.map_err(|error| error.failure(&discovery_subject(group)))?,
     };
-    Ok(resources(&answer, group, version))
+    Ok(resources(&response, group, version))
 }
 
-/// The kinds of one version of a group.
-fn resources(answer: &Json, group: &str, version: &str) -> BTreeMap<String, Resource> {
-    let all = || answer["resources"].as_array().into_iter().flatten();
+/// Parses the resource list of one group version.
+fn resources(response: &Json, group: &str, version: &str) -> BTreeMap<String, Resource> {
+    let all = || response["resources"].as_array().into_iter().flatten();
     let statuses: BTreeSet<&str> =
         all().filter_map(|resource| resource["name"].as_str()?.strip_suffix("/status")).collect();
     all()
@@ -313,11 +304,11 @@ fn resources(answer: &Json, group: &str, version: &str) -> BTreeMap<String, Reso
 }
 
 fn discovery_subject(group: &str) -> Subject {
-    Subject { verb: "get", resource: format!("the kinds of group {group:?}"), ..Subject::default() }
+    Subject { verb: "get", resource: format!("discovery for API group {group:?}"), ..Subject::default() }
 }
 
-fn missing(kind: &Kind) -> Failure {
-    plain(Reason::NoSuchKind, format!("the server has no kind {} at {}", kind.kind, kind.version))
+fn no_such_kind(kind: &Kind) -> Failure {
+    new_failure(Reason::NoSuchKind, format!("the API server does not serve kind {} at {}", kind.kind, kind.version))
 }
 
 #[cfg(test)]
@@ -327,7 +318,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_those_of_the_api() {
+    fn builds_api_paths() {
         let mut resource = Resource {
             kind: Kind { kind: GroupKind { group: "apps".into(), kind: "Deployment".into() }, version: "v1".into() },
             plural: "deployments".into(),
@@ -342,13 +333,13 @@ mod tests {
     }
 
     #[test]
-    fn a_status_of_its_own_is_told_from_none() {
-        let answer = json!({"resources": [
+    fn detects_status_subresource() {
+        let response = json!({"resources": [
             {"name": "widgets", "kind": "Widget", "namespaced": true},
             {"name": "widgets/status", "kind": "Widget", "namespaced": true},
             {"name": "gadgets", "kind": "Gadget"}, {"name": "gadgets/scale", "kind": "Scale"}]});
-        let found = resources(&answer, "example.com", "v1");
-        let all: Vec<_> = found.values().map(|one| (one.named(), one.namespaced, one.status)).collect();
+        let found = resources(&response, "example.com", "v1");
+        let all: Vec<_> = found.values().map(|one| (one.qualified_name(), one.namespaced, one.status)).collect();
         assert_eq!(
             all,
             [("gadgets.example.com".to_owned(), false, false), ("widgets.example.com".to_owned(), true, true)]
@@ -356,40 +347,40 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_with_a_namespace_is_told_from_the_rest() {
+    fn selects_kinds_deleted_with_their_namespace() {
         let one = |kind: &str, scope: &str, verbs: &[&str]| {
             json!({"resource": kind.to_lowercase(), "scope": scope,
             "responseKind": {"kind": kind}, "verbs": verbs})
         };
-        let answer = json!({"items": [{"metadata": {"name": "g"}, "versions": [{"version": "v1", "resources": [
+        let response = json!({"items": [{"metadata": {"name": "g"}, "versions": [{"version": "v1", "resources": [
             one("Both", "Namespaced", &["list", "delete"]),
             one("Blind", "Namespaced", &["deletecollection"]),
             one("Shown", "Namespaced", &["get", "list"]),
             one("Wide", "Cluster", &["list", "delete"])]}]}]});
         let mut kinds = BTreeMap::new();
-        deletable(&answer, &mut kinds);
+        deletable(&response, &mut kinds);
         let found: Vec<_> = kinds.values().map(|one| (one.resource.plural.as_str(), one.can_list)).collect();
         assert_eq!(found, [("blind", false), ("both", true)]);
     }
 
     #[test]
-    fn a_part_of_the_api_that_nobody_answers_for_is_told_from_an_empty_one() {
+    fn distinguishes_unavailable_group_from_empty_group() {
         let version = |name: &str, freshness: &str, resources: Json| json!({"version": name, "freshness": freshness, "resources": resources});
         let kept = json!([{"resource": "as", "responseKind": {"kind": "A"}}]);
-        let answer = json!({"items": [{"metadata": {"name": "g"}, "versions": [
+        let response = json!({"items": [{"metadata": {"name": "g"}, "versions": [
             version("v1", "Current", json!([])), version("v2", "Stale", kept), version("v3", "Stale", Json::Null)]}]});
         let any = Kind { kind: GroupKind { group: "g".into(), kind: ANY_KIND.into() }, version: "v3".into() };
-        assert_eq!(unknown(&answer).collect::<Vec<_>>(), [any]);
+        assert_eq!(unavailable_groups(&response).collect::<Vec<_>>(), [any]);
     }
 
     #[test]
-    fn a_kind_is_listed_at_its_preferred_version() {
-        let answer = json!({"items": [{"metadata": {"name": "g"}, "versions": [
+    fn lists_kind_at_preferred_version() {
+        let response = json!({"items": [{"metadata": {"name": "g"}, "versions": [
             {"version": "v2", "resources": [{"responseKind": {"kind": "A"}, "verbs": ["get", "list"]}]},
             {"version": "v1", "resources": [{"responseKind": {"kind": "A"}, "verbs": ["list"]},
                                             {"responseKind": {"kind": "B"}, "verbs": ["create"]}]}]}]});
         let mut kinds = BTreeMap::new();
-        listable(&answer, &mut kinds);
+        listable(&response, &mut kinds);
         assert_eq!(kinds, BTreeMap::from([(GroupKind { group: "g".into(), kind: "A".into() }, "v2".into())]));
     }
 }

@@ -1,4 +1,4 @@
-//! From what an API server answers to why a request failed.
+//! Maps API server errors to a [`Failure`]: a [`Reason`] for the agent and a message without object content.
 
 use proto_model::limits;
 use serde_json::Value as Json;
@@ -6,19 +6,19 @@ use spoke_core::port::{Failure, Reason};
 
 use crate::redact;
 
-/// What a request is about, for messages.
+/// The verb and target of a request, for error messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Subject {
-    /// As RBAC names it: `get`, `list`, `patch`, …
+    /// The RBAC verb: `get`, `list`, `patch`, …
     pub(crate) verb: &'static str,
-    /// `deployments.apps`.
+    /// Such as `deployments.apps`.
     pub(crate) resource: String,
     pub(crate) namespace: String,
     pub(crate) name: String,
 }
 
 impl Subject {
-    fn shown(&self) -> String {
+    fn describe(&self) -> String {
         let place = match (self.namespace.is_empty(), self.name.is_empty()) {
             (true, _) => self.name.clone(),
             (false, true) => format!("in {}", self.namespace),
@@ -28,14 +28,14 @@ impl Subject {
     }
 }
 
-/// An answer that is no success.
+/// An error response from the API server.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Refusal {
     /// HTTP status code.
     pub(crate) code: u16,
-    /// The `Status` in the body; `Null` where there is none.
+    /// The `Status` object in the body, or `Null`.
     pub(crate) status: Json,
-    /// `Retry-After` of the answer, in seconds.
+    /// The `Retry-After` header.
     pub(crate) retry_after_secs: Option<u64>,
 }
 
@@ -48,7 +48,7 @@ impl Refusal {
         self.status["details"]["causes"].as_array().into_iter().flatten()
     }
 
-    /// Whether the thing that was named is missing, rather than its kind or namespace.
+    /// Whether this is a 404 for the object itself, rather than for its kind or namespace.
     pub(crate) fn is_missing_object(&self, subject: &Subject) -> bool {
         let details = &self.status["details"];
         let group = details["group"].as_str().unwrap_or_default();
@@ -61,59 +61,58 @@ impl Refusal {
     }
 }
 
-/// Why a request failed.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Error {
-    /// The server answered.
+    /// The server responded with an error.
     Refused(Refusal),
-    /// It did not, or not with anything that can be read.
+    /// There was no usable response.
     Failed(Failure),
 }
 
 impl Error {
-    /// As the port has it.
     pub(crate) fn failure(self, subject: &Subject) -> Failure {
         match self {
             Self::Refused(refusal) => failure(subject, &refusal),
             Self::Failed(mut failure) => {
-                failure.message = redact::cut(format!("{}: {}", subject.shown(), failure.message));
+                failure.message = redact::truncate_message(format!("{}: {}", subject.describe(), failure.message));
                 failure
             }
         }
     }
 
-    /// Whether the thing that was named is missing.
     pub(crate) fn is_missing_object(&self, subject: &Subject) -> bool {
         matches!(self, Self::Refused(refusal) if refusal.is_missing_object(subject))
     }
 
-    /// Whether a webhook says no to dry-runs rather than to the object. Only its own words can tell: names, fields and flags of
-    /// programs (`--dry-run`) that it quotes from the object are none.
+    /// Whether a webhook rejects dry-runs as such, rather than the object. Only its message shows this. Object names,
+    /// field paths and flags (`--dry-run`) quoted from the object do not count.
     pub(crate) fn denies_dry_runs(&self, subject: &Subject) -> bool {
         let Self::Refused(refusal) = self else { return false };
         let denied = refusal.message().strip_prefix("admission webhook ");
-        let Some((_, said)) = denied.and_then(|rest| rest.split_once("denied the request")) else { return false };
-        let said = said.to_lowercase().replace("dry run", "dryrun");
-        let words = said.split(|letter: char| !letter.is_alphanumeric() && !"-_./".contains(letter));
+        let Some((_, denial)) = denied.and_then(|rest| rest.split_once("denied the request")) else { return false };
+        let denial = denial.to_lowercase().replace("dry run", "dryrun");
+        let words = denial.split(|letter: char| !letter.is_alphanumeric() && !"-_./".contains(letter));
         let words = words.map(|word| word.trim_end_matches('.'));
-        let mut own = words.filter(|word| *word != subject.name && *word != subject.namespace);
-        own.any(|word| matches!(word.trim_end_matches('s'), "dryrun" | "dry-run"))
+        let mut unquoted = words.filter(|word| *word != subject.name && *word != subject.namespace);
+        unquoted.any(|word| matches!(word.trim_end_matches('s'), "dryrun" | "dry-run"))
     }
 
-    /// Whether the server answered with this code.
     pub(crate) fn is_code(&self, code: u16) -> bool {
         matches!(self, Self::Refused(refusal) if refusal.code == code)
     }
 }
 
-/// Maps an answer.
 pub(crate) fn failure(subject: &Subject, refusal: &Refusal) -> Failure {
     let reason = reason(subject, refusal);
     let secs = refusal.status["details"]["retryAfterSeconds"].as_u64();
     let secs = refusal.retry_after_secs.or(secs.filter(|secs| *secs > 0));
     Failure {
         reason,
-        message: redact::cut(format!("{}: {}", subject.shown(), redact::in_one_line(&said(subject, refusal)))),
+        message: redact::truncate_message(format!(
+            "{}: {}",
+            subject.describe(),
+            redact::single_line(&redacted_message(subject, refusal))
+        )),
         retry_after_millis: secs.map(|secs| secs.saturating_mul(1000).min(limits::RETRY_AFTER_MILLIS_MAX)),
     }
 }
@@ -130,14 +129,14 @@ fn reason(subject: &Subject, refusal: &Refusal) -> Reason {
         403 => Reason::Forbidden,
         404 if is_namespace_missing(subject, refusal) => Reason::NoSuchNamespace,
         404 => Reason::NoSuchKind,
-        // A definition that is going away takes no new objects.
+        // A CRD that is being deleted accepts no new objects.
         405 if has("terminating") => Reason::Terminating,
         409 | 412 => Reason::Conflict,
         429 => Reason::Throttled,
-        // A webhook that can't be asked without side effects says nothing about the object.
+        // The webhook has side effects and was not called, so the object may still be valid.
         400 if has("does not support dry run") => Reason::Webhook,
         500.. if has("failed calling webhook") || has("failed calling admission webhook") => Reason::Webhook,
-        // The server can't read the manifest at all, and says so as an error of its own.
+        // The server reports a manifest that it cannot parse as an internal error.
         500 if has("failed to create typed patch object") || has("failed to convert new object") => Reason::Invalid,
         408 | 410 | 500.. => Reason::Server,
         400.. => Reason::Invalid,
@@ -150,70 +149,70 @@ fn is_namespace_missing(subject: &Subject, refusal: &Refusal) -> bool {
     !subject.namespace.is_empty() && details["kind"] == "namespaces" && details["name"] == subject.namespace.as_str()
 }
 
-/// What the server said, without object content.
-fn said(subject: &Subject, refusal: &Refusal) -> String {
-    let secret = subject.resource == "secrets";
+/// The server's message, without object content.
+fn redacted_message(subject: &Subject, refusal: &Refusal) -> String {
+    let is_secret = subject.resource == "secrets";
     let causes: Vec<String> = refusal
         .causes()
         .filter_map(|cause| {
             let field = cause["field"].as_str().filter(|field| !field.is_empty())?;
             let message = cause["message"].as_str().unwrap_or_default();
             let message = redact::without_value(message);
-            // Keys of a Secret's data are no secret, details of its values may be.
-            let shown = if secret { message.split(": ").next().unwrap_or_default() } else { &message };
+            // A Secret's keys may be shown, but details about its values may not.
+            let shown = if is_secret { message.split(": ").next().unwrap_or_default() } else { &message };
             Some(format!("{field}: {shown}"))
         })
         .collect();
     if refusal.code == 422 && !causes.is_empty() {
         return causes.join("; ");
     }
-    // This one names a field, and its value only after what is cut off.
-    let typed = refusal.message().starts_with("failed to create typed patch object");
-    // Whoever looks for it needs its name. What it says may quote the object.
-    if secret && let Some(webhook) = redact::webhook(refusal.message()) {
+    // This message names a field. The value comes after the point where `without_excerpt` cuts.
+    let is_type_error = refusal.message().starts_with("failed to create typed patch object");
+    // Keep the webhook's name for the operator. Its message may quote the Secret.
+    if is_secret && let Some(webhook) = redact::webhook(refusal.message()) {
         return webhook;
     }
-    // Without the place in the value, which this would end with.
-    if secret && refusal.message().contains("illegal base64 data") {
+    // Omit the byte offset into the value that ends the original message.
+    if is_secret && refusal.message().contains("illegal base64 data") {
         return "data: illegal base64 data; encode it, or put the text under stringData".into();
     }
-    if secret && !typed && matches!(refusal.code, 400 | 422 | 500) {
-        return format!("refused with status {}", refusal.code);
+    if is_secret && !is_type_error && matches!(refusal.code, 400 | 422 | 500) {
+        return format!("rejected with HTTP status {}", refusal.code);
     }
     match redact::without_excerpt(refusal.message()) {
-        "" => format!("answered with status {}", refusal.code),
+        "" => format!("HTTP status {}", refusal.code),
         message => message.to_owned(),
     }
 }
 
-/// No answer.
-pub(crate) fn unreachable(why: &dyn std::fmt::Display) -> Error {
+pub(crate) fn unreachable(cause: &dyn std::fmt::Display) -> Error {
     Error::Failed(Failure {
         reason: Reason::Unreachable,
-        message: format!("the API server does not answer: {why}"),
+        message: format!("cannot reach the API server: {cause}"),
         retry_after_millis: None,
     })
 }
 
-/// A failure of our own making.
-pub(crate) fn plain(reason: Reason, message: impl Into<String>) -> Failure {
-    Failure { reason, message: redact::cut(message.into()), retry_after_millis: None }
+/// A failure detected by the spoke, not reported by the server.
+pub(crate) fn new_failure(reason: Reason, message: impl Into<String>) -> Failure {
+    Failure { reason, message: redact::truncate_message(message.into()), retry_after_millis: None }
 }
 
-/// Maps an error of kube's client.
-pub(crate) fn of_client(error: &kube::Error) -> Error {
+pub(crate) fn from_kube(error: &kube::Error) -> Error {
     match error {
         kube::Error::Api(status) => Error::Refused(Refusal {
             code: status.code,
             status: serde_json::to_value(status.as_ref()).unwrap_or_default(),
             retry_after_secs: None,
         }),
-        kube::Error::SerdeError(_) => Error::Failed(plain(Reason::Server, "the API server's answer can't be read")),
+        kube::Error::SerdeError(_) => {
+            Error::Failed(new_failure(Reason::Server, "cannot parse the API server's response"))
+        }
         other => unreachable(&Chain(other)),
     }
 }
 
-/// An error with its causes, which say what the outermost leaves out.
+/// Displays an error with its causes, skipping those that the previous message already contains.
 pub(crate) struct Chain<'a>(pub(crate) &'a (dyn std::error::Error + 'static));
 
 impl std::fmt::Display for Chain<'_> {
@@ -248,12 +247,12 @@ mod tests {
     }
 
     #[test]
-    fn answers_map_to_reasons() {
+    fn maps_responses_to_reasons() {
         let namespace =
             json!({"message": "namespaces \"shop\" not found", "details": {"kind": "namespaces", "name": "shop"}});
         let gone = json!({"message": "the server could not find the requested resource", "details": {}});
         let terminating = json!({"message": "forbidden", "details": {"causes": [{"reason": "NamespaceTerminating", "field": "metadata.namespace"}]}});
-        for (code, status, wanted) in [
+        for (code, status, expected) in [
             (404, namespace, Reason::NoSuchNamespace),
             (404, gone, Reason::NoSuchKind),
             (404, Json::Null, Reason::NoSuchKind),
@@ -284,13 +283,13 @@ mod tests {
             (401, Json::Null, Reason::Unauthorized),
             (429, Json::Null, Reason::Throttled),
         ] {
-            assert_eq!(of(code, status.clone()).reason, wanted, "{code} {status}");
+            assert_eq!(of(code, status.clone()).reason, expected, "{code} {status}");
         }
     }
 
     #[test]
-    fn a_no_to_dry_runs_is_told_from_a_no_to_the_object() {
-        for (said, wanted) in [
+    fn distinguishes_rejected_dry_run_from_rejected_object() {
+        for (denial, expected) in [
             ("dry runs are not supported", true),
             ("cannot serve DryRun", true),
             ("no side effects in a dry-run.", true),
@@ -301,14 +300,14 @@ mod tests {
             ("argument --dry-run is forbidden", false),
         ] {
             let status =
-                json!({"message": format!("admission webhook \"dryrun.example.com\" denied the request: {said}")});
+                json!({"message": format!("admission webhook \"dryrun.example.com\" denied the request: {denial}")});
             let error = Error::Refused(Refusal { code: 400, status, retry_after_secs: None });
-            assert_eq!(error.denies_dry_runs(&subject()), wanted, "{said}");
+            assert_eq!(error.denies_dry_runs(&subject()), expected, "{denial}");
         }
     }
 
     #[test]
-    fn a_missing_object_is_told_from_its_missing_namespace() {
+    fn distinguishes_missing_object_from_missing_namespace() {
         let status = json!({"details": {"kind": "configmaps", "name": "x"}});
         assert!(Refusal { code: 404, status, retry_after_secs: None }.is_missing_object(&subject()));
         let status = json!({"details": {"kind": "namespaces", "name": "shop"}});
@@ -316,18 +315,18 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_named_and_values_are_not() {
+    fn messages_name_fields_but_not_values() {
         let causes = json!({"message": "ConfigMap \"x\" is invalid: data[a]: Invalid value: \"s3cret\": bad", "details": {"causes": [
             {"reason": "FieldValueInvalid", "field": "data[a]", "message": "Invalid value: \"s3cret\": bad"}]}});
         assert_eq!(of(422, causes).message, "patch configmaps shop/x: data[a]: Invalid value: bad");
         let plain = json!({"message": "Secret in version \"v1\" cannot be handled: s3cret"});
-        let secret = Subject { resource: "secrets".into(), ..subject() };
-        let failure = failure(&secret, &Refusal { code: 400, status: plain, retry_after_secs: None });
-        assert_eq!(failure.message, "patch secrets shop/x: refused with status 400");
+        let is_secret = Subject { resource: "secrets".into(), ..subject() };
+        let failure = failure(&is_secret, &Refusal { code: 400, status: plain, retry_after_secs: None });
+        assert_eq!(failure.message, "patch secrets shop/x: rejected with HTTP status 400");
     }
 
     #[test]
-    fn a_wait_that_was_asked_for_is_kept_and_bounded() {
+    fn retry_after_is_kept_and_capped() {
         let refusal = Refusal { code: 429, status: Json::Null, retry_after_secs: Some(2) };
         assert_eq!(failure(&subject(), &refusal).retry_after_millis, Some(2_000));
         let refusal = Refusal { retry_after_secs: Some(u64::MAX), ..refusal };

@@ -1,13 +1,14 @@
-//! The Lease: who acts in the cluster.
+//! Leader election on a Lease, so that only one spoke acts in a cluster.
 //!
-//! Whether another holder's lease has run out is judged by this process's own monotonic clock,
-//! from when it last saw that lease change: clocks of two machines need not agree.
+//! Another holder's Lease expires by this process's monotonic clock, counted from the last observed change. The clocks
+//! of different machines therefore need not agree.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use http::Method;
+use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use spoke_core::port::{Failure, SYSTEM_NAMESPACE};
 
@@ -16,52 +17,51 @@ use crate::cluster::Inner;
 use crate::failure::{Error, Subject};
 
 const NAME: &str = "drover-spoke";
-/// Annotation of the Lease: which process wrote it last.
+/// Annotation that identifies the process that last wrote the Lease.
 const PROCESS: &str = "drover.dev/process";
-const ALL: &str = "/apis/coordination.k8s.io/v1/namespaces/drover-system/leases";
+const COLLECTION_PATH: &str = "/apis/coordination.k8s.io/v1/namespaces/drover-system/leases";
 
-/// What is known of the lease.
 #[derive(Default)]
 pub(crate) struct Lease {
-    /// As it was last written here: its resourceVersion makes the next renewal one conditional write.
-    ours: Mutex<Option<Json>>,
-    /// Tells this process from another one with a copy of its directory, which has the same name.
+    /// The Lease as we last wrote it. Its resourceVersion lets the next renewal be a single conditional update.
+    last_written: Mutex<Option<Json>>,
+    /// Distinguishes this process from one that runs on a copy of its directory and so has the same holder name.
     process: OnceLock<String>,
-    /// Whether this process has held it, and not given it back.
+    /// Whether this process has held the Lease and not released it.
     has_held: AtomicBool,
-    /// resourceVersion of the last write of this process that was answered.
-    written: AtomicU64,
-    /// What was seen of another holder.
-    seen: Mutex<Option<Seen>>,
+    /// resourceVersion of our last confirmed write.
+    last_version: AtomicU64,
+    /// The other holder's Lease, and when we first saw that version.
+    observed: Mutex<Option<Observed>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Seen {
+struct Observed {
     resource_version: String,
     at: Instant,
 }
 
 impl Lease {
-    /// Takes, renews or (`secs` is 0) gives back the lease; `false` while another holder has it.
+    /// Acquires or renews the Lease, or releases it if `secs` is 0. Returns false while another spoke holds it.
     pub(crate) async fn renew(&self, inner: &Inner, holder: &str, secs: u32) -> Result<bool, Failure> {
-        // Whatever comes of this write, another may have come before it: only its answer is remembered.
-        let known = self.ours().take().filter(|known| known["spec"]["holderIdentity"] == holder);
-        if let Some(known) = known {
-            match self.write(inner, Some(&known), holder, secs).await {
-                // It is not as we left it: a look tells whose it is.
+        // Take the cached copy: if this write fails, the copy may be stale.
+        let cached = self.last_written.lock().take().filter(|cached| cached["spec"]["holderIdentity"] == holder);
+        if let Some(cached) = cached {
+            match self.write(inner, Some(&cached), holder, secs).await {
+                // It has changed since our last write; read it to find the current holder.
                 Err(error) if error.is_code(409) || error.is_code(404) => {}
                 Err(error) => return Err(error.failure(&subject("update"))),
                 Ok(()) => return Ok(true),
             }
         }
-        let found = match inner.urgent.call(Call::get(one())).await {
+        let found = match inner.lease_api.call(Call::get(lease_path())).await {
             Ok(found) => Some(found),
             Err(error) if error.is_missing_object(&subject("get")) => None,
             Err(error) => return Err(error.failure(&subject("get"))),
         };
-        if self.has_held.load(Ordering::Relaxed) && (self.is_earlier(found.as_ref()) || inner.is_another().await?) {
-            // What this process knows is of a time, or of a cluster, that is no more: whoever takes the lease next reads
-            // all of it anew.
+        if self.has_held.load(Ordering::Relaxed) && (self.is_restored(found.as_ref()) || inner.is_replaced().await?) {
+            // The cluster was restored from a backup or replaced, so our state is stale. Report the Lease as lost,
+            // which forces a full reload when it is next acquired.
             self.has_held.store(false, Ordering::Relaxed);
             return Ok(false);
         }
@@ -73,7 +73,7 @@ impl Lease {
         let verb = if found.is_some() { "update" } else { "create" };
         match self.write(inner, found.as_ref(), holder, secs).await {
             Ok(()) => Ok(true),
-            // Somebody else was first, or the lease was removed just now: the next try tells.
+            // Another spoke was faster, or the Lease was just deleted. The next attempt will show which.
             Err(error) if error.is_code(409) => Ok(false),
             Err(error) => Err(error.failure(&subject(verb))),
         }
@@ -83,12 +83,12 @@ impl Lease {
         let mut body = manifest(found, holder, secs, &jiff::Timestamp::now());
         body["metadata"]["annotations"][PROCESS] = self.process().into();
         let (verb, method, path) = match found {
-            Some(_) => ("update", Method::PUT, one()),
-            None => ("create", Method::POST, ALL.to_owned()),
+            Some(_) => ("update", Method::PUT, lease_path()),
+            None => ("create", Method::POST, COLLECTION_PATH.to_owned()),
         };
-        let written = inner.in_system_namespace(&inner.urgent, &subject(verb), method, &path, JSON, &body).await?;
-        self.written.store(version(&written).unwrap_or(0), Ordering::Relaxed);
-        *self.ours() = Some(written);
+        let written = inner.in_system_namespace(&inner.lease_api, &subject(verb), method, &path, JSON, &body).await?;
+        self.last_version.store(version(&written).unwrap_or(0), Ordering::Relaxed);
+        *self.last_written.lock() = Some(written);
         self.has_held.store(secs > 0, Ordering::Relaxed);
         Ok(())
     }
@@ -97,34 +97,30 @@ impl Lease {
         self.process.get_or_init(|| format!("{:016x}", rand::random::<u64>()))
     }
 
-    fn ours(&self) -> MutexGuard<'_, Option<Json>> {
-        self.ours.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Whether the Lease is older than our last write, which means that the cluster was restored to an earlier state.
+    fn is_restored(&self, found: Option<&Json>) -> bool {
+        found.and_then(version).is_some_and(|found| found < self.last_version.load(Ordering::Relaxed))
     }
 
-    /// Whether a lease is older than what was written here: then the cluster was put back to an earlier state.
-    fn is_earlier(&self, found: Option<&Json>) -> bool {
-        found.and_then(version).is_some_and(|found| found < self.written.load(Ordering::Relaxed))
-    }
-
-    /// Whether the lease is ours, free, or was not renewed for as long as its holder said.
+    /// Whether the Lease is ours, is free, or has not been renewed for its full duration.
     fn may_take(&self, found: &Json, holder: &str, now: Instant) -> bool {
         let spec = &found["spec"];
-        let theirs = spec["holderIdentity"].as_str().unwrap_or_default();
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        // One that starts goes on where its process before ended. Once it has held the Lease, another one that writes
-        // under its name is a copy of it: of two, the one acts that began last.
+        let current_holder = spec["holderIdentity"].as_str().unwrap_or_default();
+        let mut observed = self.observed.lock();
+        // A starting process takes over from its predecessor with the same holder name. Once it has held the Lease,
+        // another writer with that name must be a copy. Of the two, the one that started last wins.
         let writer = found["metadata"]["annotations"][PROCESS].as_str();
         let is_copy = self.has_held.load(Ordering::Relaxed) && writer.is_some_and(|writer| writer != self.process());
-        if theirs.is_empty() || theirs == holder && !is_copy {
-            *seen = None;
+        if current_holder.is_empty() || current_holder == holder && !is_copy {
+            *observed = None;
             return true;
         }
         let version = found["metadata"]["resourceVersion"].as_str().unwrap_or_default();
-        let good_for = Duration::from_secs(spec["leaseDurationSeconds"].as_u64().unwrap_or(0));
-        match &*seen {
-            Some(before) if before.resource_version == version => now.duration_since(before.at) >= good_for,
+        let duration = Duration::from_secs(spec["leaseDurationSeconds"].as_u64().unwrap_or(0));
+        match &*observed {
+            Some(before) if before.resource_version == version => now.duration_since(before.at) >= duration,
             _ => {
-                *seen = Some(Seen { resource_version: version.into(), at: now });
+                *observed = Some(Observed { resource_version: version.into(), at: now });
                 false
             }
         }
@@ -135,8 +131,8 @@ fn version(lease: &Json) -> Option<u64> {
     lease["metadata"]["resourceVersion"].as_str()?.parse().ok()
 }
 
-fn one() -> String {
-    format!("{ALL}/{NAME}")
+fn lease_path() -> String {
+    format!("{COLLECTION_PATH}/{NAME}")
 }
 
 fn subject(verb: &'static str) -> Subject {
@@ -148,7 +144,7 @@ fn subject(verb: &'static str) -> Subject {
     }
 }
 
-/// The lease as it is to be; its resourceVersion makes the update conditional.
+/// The desired Lease. The resourceVersion from `found` makes the update conditional.
 fn manifest(found: Option<&Json>, holder: &str, secs: u32, now: &jiff::Timestamp) -> Json {
     let now = now.strftime("%Y-%m-%dT%H:%M:%S%.6fZ").to_string();
     let mut body = found.cloned().unwrap_or_else(|| {
@@ -159,7 +155,7 @@ fn manifest(found: Option<&Json>, holder: &str, secs: u32, now: &jiff::Timestamp
     });
     let spec = &mut body["spec"];
     if secs == 0 {
-        // The API server takes no span of nothing; nobody's lease is free whatever its span.
+        // The API server rejects a duration of 0. A Lease without a holder is free whatever its duration.
         spec["holderIdentity"] = "".into();
         return body;
     }
@@ -183,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_is_taken_only_when_it_stood_still_for_its_time() {
+    fn takes_over_only_after_full_duration_without_renewal() {
         let (lease, start) = (Lease::default(), Instant::now());
         let after = |secs| start + Duration::from_secs(secs);
         assert!(lease.may_take(&held("1"), "a", start));
@@ -195,32 +191,35 @@ mod tests {
     }
 
     #[test]
-    fn of_two_processes_with_one_name_the_last_that_began_acts() {
+    fn newer_process_wins_when_holder_names_are_equal() {
         let (first, second, start) = (Lease::default(), Lease::default(), Instant::now());
         let written = |by: &Lease, version: &str| {
             let mut lease = held(version);
             lease["metadata"]["annotations"] = json!({PROCESS: by.process()});
             lease
         };
-        assert!(second.may_take(&written(&first, "1"), "a", start), "as one that starts again");
+        assert!(second.may_take(&written(&first, "1"), "a", start), "a restarted process takes over");
         first.has_held.store(true, Ordering::Relaxed);
         second.has_held.store(true, Ordering::Relaxed);
-        assert!(first.may_take(&written(&first, "2"), "a", start), "an answer was lost");
-        assert!(!first.may_take(&written(&second, "3"), "a", start), "a copy of it began");
+        assert!(first.may_take(&written(&first, "2"), "a", start), "the response to its own write was lost");
+        assert!(!first.may_take(&written(&second, "3"), "a", start), "a copy has started");
         assert!(second.may_take(&written(&second, "3"), "a", start));
-        assert!(first.may_take(&written(&second, "3"), "a", start + Duration::from_secs(11)), "and ended");
+        assert!(
+            first.may_take(&written(&second, "3"), "a", start + Duration::from_secs(11)),
+            "the copy has stopped renewing"
+        );
     }
 
     #[test]
-    fn a_lease_of_an_earlier_state_is_known_by_its_version() {
-        let lease = Lease { written: 10.into(), ..Lease::default() };
-        assert!(lease.is_earlier(Some(&held("9"))));
-        assert!(!lease.is_earlier(Some(&held("10"))) && !lease.is_earlier(Some(&held("11"))));
-        assert!(!lease.is_earlier(None), "somebody removed it");
+    fn detects_restored_cluster_by_resource_version() {
+        let lease = Lease { last_version: 10.into(), ..Lease::default() };
+        assert!(lease.is_restored(Some(&held("9"))));
+        assert!(!lease.is_restored(Some(&held("10"))) && !lease.is_restored(Some(&held("11"))));
+        assert!(!lease.is_restored(None), "a deleted Lease is not a restore");
     }
 
     #[test]
-    fn a_change_of_holder_is_counted() {
+    fn manifest_sets_new_holder() {
         let body = manifest(Some(&held("1")), "b", 15, &jiff::Timestamp::UNIX_EPOCH);
         assert_eq!(body["spec"]["holderIdentity"], "b");
         assert_eq!(body["spec"]["renewTime"], "1970-01-01T00:00:00.000000Z");
@@ -228,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_back_is_nobody_s() {
+    fn released_lease_has_no_holder() {
         let body = manifest(Some(&held("1")), "a", 0, &jiff::Timestamp::UNIX_EPOCH);
         assert_eq!(body["spec"], json!({"holderIdentity": "", "leaseDurationSeconds": 10}));
         assert!(Lease::default().may_take(&body, "b", Instant::now()));

@@ -1,7 +1,6 @@
-//! The form of the ledger in the cluster: a record is an index Secret that holds its bytes, or
-//! names the Secrets that hold pieces of them, or a file on the volume. Pieces and files are named
-//! by their content, so the index alone decides what a record is: a crash between two writes
-//! leaves the old record or the new one.
+//! Encodes ledger records as Secrets. Each record has an index Secret, which contains the data or refers to chunk
+//! Secrets or to a file on the volume. Chunks and files are content-addressed, so writing the index commits the record:
+//! a crash between two writes leaves either the old record or the new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,29 +13,29 @@ use spoke_core::port::SYSTEM_NAMESPACE;
 
 use crate::volume;
 
-/// Label of all Secrets of the ledger: `index` or `chunk`.
+/// Label on every ledger Secret, with the value `index` or `chunk`.
 pub(crate) const LABEL: &str = "drover.dev/ledger";
 const TYPE: &str = "drover.dev/ledger";
 const LEVEL: i32 = 3;
 
-/// What comes with the hub's assignments, and from the hub again if it is lost.
+/// Whether a record is a pack: bundle content, which can be fetched from the hub again if it is lost.
 pub(crate) fn is_pack(key: &str) -> bool {
     key.starts_with("bundle/")
 }
 
-/// Where the bytes of a record lie.
+/// Where a record's data is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Location {
     /// In Secrets.
     Cluster,
-    /// In a file, which one Secret names.
+    /// In a file that the index Secret refers to.
     Volume,
 }
 
-/// A record as Secrets.
+/// An encoded record.
 #[derive(Debug)]
 pub(crate) struct Packed {
-    /// Written first: name and bytes of a file on the volume.
+    /// Written first: the name and content of a file on the volume.
     pub(crate) file: Option<(String, Vec<u8>)>,
     /// Written next, in order.
     pub(crate) chunks: Vec<Json>,
@@ -45,26 +44,21 @@ pub(crate) struct Packed {
 }
 
 impl Packed {
-    /// Names of its chunks.
     pub(crate) fn chunk_names(&self) -> BTreeSet<String> {
         self.chunks.iter().map(name).collect()
     }
 }
 
-/// The name of a Secret.
 pub(crate) fn name(secret: &Json) -> String {
     secret["metadata"]["name"].as_str().unwrap_or_default().into()
 }
 
-/// The name of a record's index.
+/// The name of a record's index Secret.
 pub(crate) fn index_name(key: &str) -> String {
     format!("drover-ledger-{}", &Digest::of(key.as_bytes()).to_string()[..32])
 }
 
-/// Compresses a record.
-///
-/// # Errors
-/// It is too large, or can't be compressed.
+/// Compresses a record. Fails if it exceeds the size limit.
 pub(crate) fn compress(key: &str, value: &[u8]) -> Result<Vec<u8>, String> {
     if value.len() > limits::LEDGER_RECORD_BYTES_MAX {
         let max = limits::LEDGER_RECORD_BYTES_MAX;
@@ -73,8 +67,8 @@ pub(crate) fn compress(key: &str, value: &[u8]) -> Result<Vec<u8>, String> {
     zstd::bulk::compress(value, LEVEL).map_err(|error| format!("ledger record {key:?}: {error}"))
 }
 
-/// Makes Secrets of a record; `body` is `value`, compressed.
-pub(crate) fn pack(key: &str, value: &[u8], body: Vec<u8>, place: Place) -> Packed {
+/// Encodes a record. `body` is the compressed `value`.
+pub(crate) fn pack(key: &str, value: &[u8], body: Vec<u8>, location: Location) -> Packed {
     let index_name = index_name(key);
     let digest = Digest::of(value).to_string();
     let bytes = value.len().to_string();
@@ -83,7 +77,7 @@ pub(crate) fn pack(key: &str, value: &[u8], body: Vec<u8>, place: Place) -> Pack
             [("key", key.as_bytes()), ("digest", digest.as_bytes()), ("bytes", bytes.as_bytes()), (field, content)];
         secret(&index_name, "index", false, &data)
     };
-    if place == Place::Volume {
+    if location == Location::Volume {
         let file = volume::file_name(&body);
         return Packed { index: index("file", file.as_bytes()), chunks: Vec::new(), file: Some((file, body)) };
     }
@@ -108,47 +102,45 @@ fn secret(name: &str, role: &str, immutable: bool, data: &[(&str, &[u8])]) -> Js
     })
 }
 
-/// What a list of the ledger's Secrets holds.
+/// The decoded ledger.
 #[derive(Debug, Default)]
 pub(crate) struct Unpacked {
     pub(crate) records: BTreeMap<String, Vec<u8>>,
-    /// Where the bytes of each record lie, packs that are lost among them.
-    pub(crate) places: BTreeMap<String, Stored>,
-    /// Chunks that no index names.
+    /// Where each record is stored, including packs whose data is lost.
+    pub(crate) locations: BTreeMap<String, StoredRecord>,
+    /// Chunks that no index refers to.
     pub(crate) orphans: BTreeSet<String>,
 }
 
-/// What there is of a record.
+/// The Secrets and file that make up a stored record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Stored {
-    /// Its compressed bytes in the cluster.
+pub(crate) struct StoredRecord {
+    /// Compressed size in the cluster.
     pub(crate) cluster_bytes: usize,
-    /// Names of its chunks.
     pub(crate) chunks: BTreeSet<String>,
-    /// Name of its file on the volume.
     pub(crate) file: Option<String>,
-    /// The index as it was last read or written here.
-    pub(crate) seen: Seen,
+    /// The index as we last read or wrote it.
+    pub(crate) index_version: IndexVersion,
 }
 
-/// Which writing of an index was seen; empty where none was.
+/// Identifies one version of an index Secret. Empty if the Secret did not exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct IndexVersion {
     pub(crate) uid: String,
     pub(crate) resource_version: String,
 }
 
-impl Seen {
+impl IndexVersion {
     pub(crate) fn of(index: &Json) -> Self {
         let text = |key: &str| index["metadata"][key].as_str().unwrap_or_default().to_owned();
         Self { uid: text("uid"), resource_version: text("resourceVersion") }
     }
 
-    /// Lets an index be written only over the one that was seen, and over none where none was.
-    pub(crate) fn guard(&self, index: &mut Json) {
+    /// Adds preconditions, so that the write succeeds only over this version, or only if no Secret exists.
+    pub(crate) fn add_preconditions(&self, index: &mut Json) {
         let metadata = &mut index["metadata"];
         if self.resource_version.is_empty() {
-            // No object has this one.
+            // No real object has this resourceVersion.
             metadata["resourceVersion"] = "1".into();
             return;
         }
@@ -156,79 +148,82 @@ impl Seen {
         metadata["uid"] = self.uid.as_str().into();
     }
 
-    /// What must hold for an index to be removed; `None` where none was seen.
+    /// Preconditions for deleting the index, or `None` if it did not exist.
     pub(crate) fn preconditions(&self) -> Option<Json> {
         let is_known = !self.resource_version.is_empty();
         is_known.then(|| json!({"uid": self.uid, "resourceVersion": self.resource_version}))
     }
 }
 
-/// Names of the files that Secrets of the ledger name.
+/// The files that the ledger's Secrets refer to.
 pub(crate) fn files(secrets: &[Json]) -> BTreeSet<String> {
     let named = secrets.iter().filter_map(|secret| String::from_utf8(field_of(secret, "file")?).ok());
-    // It becomes a path.
+    // The name becomes part of a path.
     named.filter(|name| !name.contains('/') && !name.starts_with('.')).collect()
 }
 
-/// Reads all records from all Secrets, and from what could be read of the files that they name. A
-/// pack that is damaged is absent.
+/// Decodes all records from the Secrets and the readable files. Corrupt packs are skipped.
 ///
 /// # Errors
-/// Another record is damaged: half a ledger must not pass for the whole.
+/// Any other record is corrupt: a partial ledger must not be mistaken for a complete one.
 pub(crate) fn unpack(secrets: &[Json], files: &BTreeMap<String, Vec<u8>>) -> Result<Unpacked, String> {
     let role = |secret: &Json| secret["metadata"]["labels"][LABEL].as_str().unwrap_or_default().to_owned();
     let chunks: BTreeMap<String, &Json> = secrets.iter().filter(|s| role(s) == "chunk").map(|s| (name(s), s)).collect();
     let mut out = Unpacked { orphans: chunks.keys().cloned().collect(), ..Unpacked::default() };
     for index in secrets.iter().filter(|secret| role(secret) == "index") {
-        let damaged = |why: String| {
+        let corrupt = |reason: String| {
             format!(
-                "the ledger is damaged at Secret {SYSTEM_NAMESPACE}/{}: {why}; put it back from a backup, or remove it: {}",
+                "ledger Secret {SYSTEM_NAMESPACE}/{} is corrupt: {reason}; restore it from a backup, or delete \
+                 it: {}",
                 name(index),
-                after_removal(index)
+                deletion_advice(index)
             )
         };
-        let key = text(index, "key").map_err(damaged)?;
+        let key = text(index, "key").map_err(corrupt)?;
         if index_name(&key) != name(index) {
-            return Err(damaged("its key is another's".into()));
+            return Err(corrupt("its key does not match its name".into()));
         }
         let stored = stored(index);
         out.orphans.retain(|chunk| !stored.chunks.contains(chunk));
         match body(index, &stored, &chunks, files).and_then(|body| Ok((value(index, &body)?, body.len()))) {
             Ok((value, bytes)) => {
                 let cluster_bytes = if stored.file.is_some() { 0 } else { bytes };
-                out.places.insert(key.clone(), Stored { cluster_bytes, ..stored });
+                out.locations.insert(key.clone(), StoredRecord { cluster_bytes, ..stored });
                 out.records.insert(key, value);
             }
-            Err(why) if is_pack(&key) => {
-                tracing::warn!(record = %key, %why, "a pack of the ledger is lost; the hub is asked for it");
-                out.places.insert(key, stored);
+            Err(reason) if is_pack(&key) => {
+                tracing::warn!(
+                    record = %key, why = %reason,
+                    "bundle content is missing from the ledger; requesting it from the hub"
+                );
+                out.locations.insert(key, stored);
             }
-            Err(why) => return Err(damaged(why)),
+            Err(reason) => return Err(corrupt(reason)),
         }
     }
     Ok(out)
 }
 
-/// What follows where an operator removes a record that can't be read.
-fn after_removal(index: &Json) -> &'static str {
+/// Tells the operator what deleting a corrupt record leads to.
+fn deletion_advice(index: &Json) -> &'static str {
     match name(index) == index_name(ROOT_KEY) {
         true => {
-            "the hub then takes this spoke for another one, so run `drover cluster replace CLUSTER`, and start the spoke in an \
-             empty directory with a new token; what runs here stays"
+            "the hub will then see this spoke as a duplicate, so run `drover cluster replace CLUSTER` and \
+             start the spoke with an empty directory and a new token; running workloads are not affected"
         }
-        false => "what it named is found again by its marks, and stays",
+        false => "the objects that it listed are kept and rediscovered by their owner labels",
     }
 }
 
-fn stored(index: &Json) -> Stored {
+fn stored(index: &Json) -> StoredRecord {
     let chunks = text(index, "chunks").map(|text| names(&text)).unwrap_or_default().into_iter().collect();
-    Stored { cluster_bytes: 0, chunks, file: text(index, "file").ok(), seen: Seen::of(index) }
+    StoredRecord { cluster_bytes: 0, chunks, file: text(index, "file").ok(), index_version: IndexVersion::of(index) }
 }
 
-/// The compressed bytes of a record.
+/// Assembles the compressed data of a record.
 fn body(
     index: &Json,
-    stored: &Stored,
+    stored: &StoredRecord,
     chunks: &BTreeMap<String, &Json>,
     files: &BTreeMap<String, Vec<u8>>,
 ) -> Result<Vec<u8>, String> {
@@ -246,22 +241,22 @@ fn body(
     Ok(body)
 }
 
-/// A record, out of its compressed bytes.
+/// Decompresses a record and verifies its digest.
 fn value(index: &Json, body: &[u8]) -> Result<Vec<u8>, String> {
-    let bytes: usize = text(index, "bytes")?.parse().map_err(|_| "bytes is no number")?;
+    let bytes: usize = text(index, "bytes")?.parse().map_err(|_| "field bytes is not a number")?;
     if bytes > limits::LEDGER_RECORD_BYTES_MAX {
-        return Err("it is too large".into());
+        return Err("the record is too large".into());
     }
-    let value = zstd::bulk::decompress(body, bytes).map_err(|_| "it does not decompress")?;
+    let value = zstd::bulk::decompress(body, bytes).map_err(|_| "decompression failed")?;
     if Digest::of(&value).to_string() != text(index, "digest")? {
-        return Err("its digest is another".into());
+        return Err("digest mismatch".into());
     }
     Ok(value)
 }
 
 fn text(secret: &Json, field: &str) -> Result<String, String> {
-    let bytes = field_of(secret, field).ok_or_else(|| format!("no {field}"))?;
-    String::from_utf8(bytes).map_err(|_| format!("{field} is no text"))
+    let bytes = field_of(secret, field).ok_or_else(|| format!("field {field} is missing"))?;
+    String::from_utf8(bytes).map_err(|_| format!("field {field} is not UTF-8"))
 }
 
 fn field_of(secret: &Json, field: &str) -> Option<Vec<u8>> {
@@ -277,7 +272,7 @@ fn names(text: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    /// Bytes that do not compress.
+    /// Incompressible bytes.
     fn noise(len: usize) -> Vec<u8> {
         let mut out = Vec::with_capacity(len + 32);
         let mut last = Digest::of(b"seed");
@@ -289,8 +284,8 @@ mod tests {
         out
     }
 
-    fn packed(key: &str, value: &[u8], place: Place) -> Packed {
-        pack(key, value, compress(key, value).unwrap(), place)
+    fn packed(key: &str, value: &[u8], location: Location) -> Packed {
+        pack(key, value, compress(key, value).unwrap(), location)
     }
 
     fn secrets(packed: &Packed) -> Vec<Json> {
@@ -302,37 +297,37 @@ mod tests {
     }
 
     #[test]
-    fn records_round_trip_whole_and_in_pieces() {
+    fn records_round_trip_inline_and_in_chunks() {
         for len in [0, 1, limits::LEDGER_CHUNK_BYTES_MAX + 1, 2 * 1024 * 1024] {
             let value = noise(len);
-            let packed = packed("assignments/a.b", &value, Place::Cluster);
+            let packed = packed("assignments/a.b", &value, Location::Cluster);
             let fits = |s: &Json| field_of(s, "body").is_none_or(|b| b.len() <= limits::LEDGER_CHUNK_BYTES_MAX);
             assert!(secrets(&packed).iter().all(fits) && packed.file.is_none());
             let read = read(&secrets(&packed)).unwrap();
-            assert!(read.places["assignments/a.b"].cluster_bytes >= len);
+            assert!(read.locations["assignments/a.b"].cluster_bytes >= len);
             assert_eq!(read.records, BTreeMap::from([("assignments/a.b".to_owned(), value)]));
             assert!(read.orphans.is_empty());
         }
     }
 
     #[test]
-    fn a_pack_on_the_volume_is_whole_or_absent() {
+    fn pack_on_volume_is_complete_or_absent() {
         let value = noise(2_000_000);
-        let packed = packed("bundle/main/web/1", &value, Place::Volume);
+        let packed = packed("bundle/main/web/1", &value, Location::Volume);
         let (file, body) = packed.file.clone().unwrap();
         let all = secrets(&packed);
         assert!(all.len() == 1 && files(&all) == BTreeSet::from([file.clone()]));
         let read = unpack(&all, &BTreeMap::from([(file.clone(), body)])).unwrap();
         assert_eq!(read.records["bundle/main/web/1"], value);
-        assert_eq!(read.places["bundle/main/web/1"].cluster_bytes, 0);
+        assert_eq!(read.locations["bundle/main/web/1"].cluster_bytes, 0);
         let read = unpack(&all, &BTreeMap::new()).unwrap();
         assert!(read.records.is_empty());
-        assert_eq!(read.places["bundle/main/web/1"].file, Some(file));
+        assert_eq!(read.locations["bundle/main/web/1"].file, Some(file));
     }
 
     #[test]
-    fn a_file_has_a_plain_name() {
-        let mut index = packed("bundle/main/web/1", b"x", Place::Volume).index;
+    fn rejects_file_names_with_path_components() {
+        let mut index = packed("bundle/main/web/1", b"x", Location::Volume).index;
         for name in ["../../etc/passwd", "/etc/passwd", ".."] {
             index["data"]["file"] = STANDARD.encode(name).into();
             assert!(files(std::slice::from_ref(&index)).is_empty(), "{name}");
@@ -340,9 +335,9 @@ mod tests {
     }
 
     #[test]
-    fn an_overwrite_that_was_cut_short_leaves_the_old_record() {
-        let old = packed("k", &noise(2_000_000), Place::Cluster);
-        let new = packed("k", &noise(1_900_000)[1..], Place::Cluster);
+    fn interrupted_overwrite_leaves_old_record() {
+        let old = packed("k", &noise(2_000_000), Location::Cluster);
+        let new = packed("k", &noise(1_900_000)[1..], Location::Cluster);
         let mut all = secrets(&old);
         all.push(new.chunks[0].clone());
         let read = read(&all).unwrap();
@@ -351,15 +346,15 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_told_not_skipped_but_of_packs() {
+    fn corruption_is_an_error_except_in_packs() {
         for (key, is_pack) in [("k", false), ("bundle/main/web/1", true)] {
-            let large = packed(key, &noise(2_000_000), Place::Cluster);
-            let mut one = packed(key, b"value", Place::Cluster);
+            let large = packed(key, &noise(2_000_000), Location::Cluster);
+            let mut one = packed(key, b"value", Location::Cluster);
             one.index["data"]["digest"] = STANDARD.encode("0").into();
-            for (all, why) in [(&secrets(&large)[1..], "missing"), (&[one.index][..], "digest")] {
+            for (all, reason) in [(&secrets(&large)[1..], "missing"), (&[one.index][..], "digest")] {
                 match read(all) {
-                    Ok(read) => assert!(is_pack && read.records.is_empty() && read.places.contains_key(key)),
-                    Err(said) => assert!(!is_pack && said.contains(why), "{said}"),
+                    Ok(read) => assert!(is_pack && read.records.is_empty() && read.locations.contains_key(key)),
+                    Err(error) => assert!(!is_pack && error.contains(reason), "{error}"),
                 }
             }
         }

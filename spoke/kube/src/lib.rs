@@ -1,11 +1,13 @@
-//! A real Kubernetes cluster behind [`spoke_core::port::Cluster`].
+//! Implements [`spoke_core::port::Cluster`] for a real Kubernetes API server.
 //!
-//! Requests are made and their answers read here, so that every refusal becomes the right
-//! [`spoke_core::port::Reason`]: `failure` maps them, `text` keeps values out of their messages.
-//! Watches alone go through kube's watcher.
+//! This crate builds its own requests and parses the responses, so that every error maps to the right
+//! [`spoke_core::port::Reason`] (`failure`) and no message contains object values (`redact`). Only watches use kube's
+//! watcher.
+//!
+//! **Invariant:** apart from watches, failed requests are not retried here. `spoke_core` schedules all retries, so that
+//! a waiting request never holds a slot that others need.
 
 mod api;
-mod ledger_spill;
 mod client;
 mod cluster;
 mod contents;
@@ -13,10 +15,11 @@ mod discovery;
 mod failure;
 mod lease;
 mod ledger;
+mod ledger_spill;
 mod objects;
-mod secrets;
-mod redact;
 mod recorder;
+mod redact;
+mod secrets;
 mod volume;
 mod watch;
 

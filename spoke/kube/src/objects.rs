@@ -1,4 +1,4 @@
-//! Objects: read, applied, deleted.
+//! Executes the agent's operations on objects: get, list, apply, patch and delete.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,38 +12,39 @@ use spoke_core::port::{Failure, Kind, Live, OWNER_LABEL, Op, Outcome, Reason};
 use crate::api::{APPLY, Api, Call, JSON, MERGE, METADATA_LIST, escaped};
 use crate::cluster::Inner;
 use crate::discovery::{ANY_KIND, Resource};
-use crate::failure::{Error, Subject, plain};
+use crate::failure::{Error, Subject, new_failure};
 
-/// What a namespace that is missing is made as.
+/// Field manager for merge patches and for namespaces that the spoke creates.
 const MANAGER: &str = "drover-spoke";
 
 impl Inner {
-    /// Carries out one request.
     pub(crate) async fn run(&self, op: Op) -> Outcome {
-        let done = match op {
-            Op::As(account, op) => match self.api.acting_as(&account) {
-                Ok(api) => self.in_time(&api, *op).await,
+        let result = match op {
+            Op::As(account, op) => match self.api.impersonating(&account) {
+                Ok(api) => self.execute_with_timeout(&api, *op).await,
                 Err(failure) => Err(failure),
             },
-            op => self.in_time(&self.api, op).await,
+            op => self.execute_with_timeout(&self.api, op).await,
         };
-        done.unwrap_or_else(Outcome::Failed)
+        result.unwrap_or_else(Outcome::Failed)
     }
 
-    /// What changes something is over within the time of one call, whatever is looked up for it before: later another spoke
-    /// may hold the Lease.
-    async fn in_time(&self, api: &Api, op: Op) -> Result<Outcome, Failure> {
-        let changes = matches!(op, Op::Apply { .. } | Op::Delete { .. } | Op::Patch { .. } | Op::EnsureNamespace(_));
-        let work = self.carry_out(api, op);
-        if !changes {
+    /// Limits a mutating operation, including its discovery requests, to the timeout of one request. After that,
+    /// another spoke may hold the Lease.
+    async fn execute_with_timeout(&self, api: &Api, op: Op) -> Result<Outcome, Failure> {
+        let is_mutation =
+            matches!(op, Op::Apply { .. } | Op::Delete { .. } | Op::Patch { .. } | Op::EnsureNamespace(_));
+        let work = self.execute(api, op);
+        if !is_mutation {
             return work.await;
         }
         let secs = limits::API_REQUEST_SECS_MAX;
-        let late = |_| Err(plain(Reason::Unreachable, format!("no answer within {secs} s")));
-        tokio::time::timeout(Duration::from_secs(secs), work).await.unwrap_or_else(late)
+        let timed_out =
+            |_| Err(new_failure(Reason::Unreachable, format!("no response from the API server within {secs} s")));
+        tokio::time::timeout(Duration::from_secs(secs), work).await.unwrap_or_else(timed_out)
     }
 
-    async fn carry_out(&self, api: &Api, op: Op) -> Result<Outcome, Failure> {
+    async fn execute(&self, api: &Api, op: Op) -> Result<Outcome, Failure> {
         match op {
             Op::Discover(kind) => self.discover(&kind).await,
             Op::Get { identity, version } => self.get(api, &identity, &version).await,
@@ -60,48 +61,48 @@ impl Inner {
             Op::List { kind, namespace, name, labels } => self.list(api, &kind, &namespace, &name, &labels).await,
             Op::EnsureNamespace(name) => self.ensure_namespace(api, &name).await.map(|()| Outcome::NamespaceReady),
             Op::Contents { of, inventoried } => self.contents(api, &of, inventoried).await,
-            Op::As(..) => Err(plain(Reason::Invalid, "nobody acts as one who acts as another")),
+            Op::As(..) => Err(new_failure(Reason::Invalid, "nested impersonation is not supported")),
         }
     }
 
     async fn discover(&self, kind: &Kind) -> Result<Outcome, Failure> {
-        let resource = self.discovery.find_now(&self.api, kind).await?;
-        self.watches.nudge(kind);
+        let resource = self.discovery.find_fresh(&self.api, kind).await?;
+        self.watches.retry_now(kind);
         Ok(Outcome::Discovered { namespaced: resource.namespaced })
     }
 
     async fn get(&self, api: &Api, identity: &Identity, version: &str) -> Result<Outcome, Failure> {
         let kind = Kind { kind: identity.kind.clone(), version: version.into() };
-        let done = match self.discovery.find(&self.api, &kind).await {
+        let result = match self.discovery.find(&self.api, &kind).await {
             Ok(resource) => self.get_of(api, identity, &resource).await,
             Err(failure) => Err(failure),
         };
-        match done {
-            // The version may be gone and the object still there at another.
+        match result {
+            // The version may no longer be served while the object still exists at another version.
             Err(failure) if failure.reason == Reason::NoSuchKind => {
                 match self.discovery.find_any(&self.api, &identity.kind).await {
                     Ok(resource) => self.get_of(api, identity, &resource).await,
-                    // This one names the version.
+                    // Prefer the first error, which names the version.
                     Err(other) if other.reason == Reason::NoSuchKind => Err(failure),
                     Err(other) => Err(other),
                 }
             }
-            done => done,
+            result => result,
         }
     }
 
     async fn get_of(&self, api: &Api, identity: &Identity, resource: &Resource) -> Result<Outcome, Failure> {
         let subject = subject("get", resource, identity)?;
         match api.call(Call::get(resource.path(&subject.namespace, &subject.name))).await {
-            Ok(found) => Ok(Outcome::Got(Some(whole(resource, found)))),
+            Ok(found) => Ok(Outcome::Got(Some(full_object(resource, found)))),
             Err(error) if error.is_missing_object(&subject) => Ok(Outcome::Got(None)),
             Err(error) => Err(self.failed(error, &subject, resource)),
         }
     }
 
     async fn apply(&self, api: &Api, manifest: &Json, manager: &str, dry_run: bool) -> Result<Outcome, Failure> {
-        let identity =
-            object::identity(manifest).map_err(|why| plain(Reason::Invalid, format!("the manifest {why}")))?;
+        let identity = object::identity(manifest)
+            .map_err(|reason| new_failure(Reason::Invalid, format!("the manifest {reason}")))?;
         let api_version = manifest["apiVersion"].as_str().unwrap_or_default();
         let version = api_version.rsplit_once('/').map_or(api_version, |(_, version)| version);
         let kind = Kind { kind: identity.kind.clone(), version: version.into() };
@@ -117,10 +118,10 @@ impl Inner {
             true => Failure { reason: Reason::Webhook, ..error.failure(&subject) },
             false => self.failed(error, &subject, &resource),
         })?;
-        if is_definition(&identity.kind) {
-            self.discovery.forget(manifest["spec"]["group"].as_str().unwrap_or_default());
+        if is_crd(&identity.kind) {
+            self.discovery.invalidate(manifest["spec"]["group"].as_str().unwrap_or_default());
         }
-        Ok(Outcome::Applied(whole(&resource, applied)))
+        Ok(Outcome::Applied(full_object(&resource, applied)))
     }
 
     async fn delete(
@@ -134,7 +135,7 @@ impl Inner {
         let kind = Kind { kind: identity.kind.clone(), version: version.into() };
         let resource = match self.discovery.find_served(&self.api, &kind).await {
             Ok(resource) => resource,
-            // Where the kind does not exist, no object of it does.
+            // If the kind does not exist, neither does the object.
             Err(failure) if failure.reason == Reason::NoSuchKind => return Ok(Outcome::Deleted),
             Err(failure) => return Err(failure),
         };
@@ -149,8 +150,8 @@ impl Inner {
             Err(error) if error.is_missing_object(&subject) => {}
             Err(error) => return Err(self.failed(error, &subject, &resource)),
         }
-        if is_definition(&identity.kind) {
-            self.discovery.forget(identity.name.split_once('.').map_or("", |(_, group)| group));
+        if is_crd(&identity.kind) {
+            self.discovery.invalidate(identity.name.split_once('.').map_or("", |(_, group)| group));
         }
         Ok(Outcome::Deleted)
     }
@@ -163,11 +164,11 @@ impl Inner {
         path.push_str(&format!("?fieldManager={MANAGER}"));
         let patched = api.call(Call::with(Method::PATCH, path, MERGE, patch)).await;
         let patched = patched.map_err(|error| match error.is_missing_object(&subject) {
-            // Gone since it was looked at: it must be looked at again.
-            true => plain(Reason::Conflict, format!("{identity} is gone")),
+            // Deleted since it was read. A conflict makes the agent read it again.
+            true => new_failure(Reason::Conflict, format!("{identity} no longer exists")),
             false => self.failed(error, &subject, &resource),
         })?;
-        Ok(Outcome::Patched(whole(&resource, patched)))
+        Ok(Outcome::Patched(full_object(&resource, patched)))
     }
 
     async fn list(
@@ -179,8 +180,12 @@ impl Inner {
         labels: &BTreeMap<String, String>,
     ) -> Result<Outcome, Failure> {
         let resource = self.discovery.find(&self.api, kind).await?;
-        let subject =
-            Subject { verb: "list", resource: resource.named(), namespace: namespace.into(), ..Subject::default() };
+        let subject = Subject {
+            verb: "list",
+            resource: resource.qualified_name(),
+            namespace: namespace.into(),
+            ..Subject::default()
+        };
         let mut base = format!("{}?limit={}", resource.path(namespace, ""), limits::LIST_OBJECTS_MAX);
         if !name.is_empty() {
             base.push_str(&format!("&fieldSelector={}", escaped(&format!("metadata.name={name}"))));
@@ -195,7 +200,7 @@ impl Inner {
             let page = api.call(Call::get(path.as_str())).await;
             let mut page = page.map_err(|error| self.failed(error, &subject, &resource))?;
             for mut item in page["items"].as_array_mut().map(std::mem::take).unwrap_or_default() {
-                // Items of a list do not say what they are.
+                // List items have no apiVersion or kind.
                 item["apiVersion"] = resource.api_version().into();
                 item["kind"] = resource.kind.kind.kind.as_str().into();
                 all.push(Arc::new(item));
@@ -208,20 +213,21 @@ impl Inner {
         Ok(Outcome::Listed(all))
     }
 
-    /// Makes a namespace where it is missing. Whether it is, the spoke itself looks: who may only
-    /// work in a namespace need not have the right to.
+    /// Creates a namespace if it is missing. The check uses the spoke's own identity, because an impersonated account
+    /// that is limited to the namespace may not be allowed to get it.
     pub(crate) async fn ensure_namespace(&self, api: &Api, name: &str) -> Result<(), Failure> {
         let subject =
             |verb| Subject { verb, resource: "namespaces".into(), namespace: String::new(), name: name.into() };
         let path = format!("/api/v1/namespaces/{}", escaped(name));
-        // Twice, since another client may make it in between.
+        // Two attempts, because another client may create it between the GET and the POST.
         for _ in 0..2 {
             match self.api.call(Call::get(path.as_str())).await {
                 Ok(found) if found["metadata"]["deletionTimestamp"].is_null() => return Ok(()),
                 Ok(_) => {
-                    let message =
-                        format!("namespace {name:?} is being terminated; it can be made again once it is gone");
-                    return Err(plain(Reason::Terminating, message));
+                    let message = format!(
+                        "namespace {name:?} is being terminated; it can be recreated once its deletion completes"
+                    );
+                    return Err(new_failure(Reason::Terminating, message));
                 }
                 Err(error) if error.is_missing_object(&subject("get")) => {}
                 Err(error) => return Err(error.failure(&subject("get"))),
@@ -234,16 +240,19 @@ impl Inner {
                 Err(error) => return Err(error.failure(&subject("create"))),
             }
         }
-        Err(plain(Reason::Conflict, format!("namespace {name:?} is made and removed by someone else")))
+        Err(new_failure(
+            Reason::Conflict,
+            format!("namespace {name:?} is being created and deleted concurrently by another client"),
+        ))
     }
 
-    /// All live objects of a kind, or of those behind [`ANY_KIND`], that carry our label, by their metadata.
+    /// Lists the metadata of all objects with the owner label, for one kind or for an [`ANY_KIND`] placeholder.
     pub(crate) async fn owned(&self, kind: &Kind) -> Result<Vec<Live>, Failure> {
         if kind.kind.kind != ANY_KIND {
             return self.owned_of(kind).await;
         }
         let mut all = Vec::new();
-        for kind in self.discovery.behind(&self.api, kind).await? {
+        for kind in self.discovery.expand_placeholder(&self.api, kind).await? {
             all.extend(self.owned_of(&kind).await?);
         }
         Ok(all)
@@ -251,7 +260,7 @@ impl Inner {
 
     async fn owned_of(&self, kind: &Kind) -> Result<Vec<Live>, Failure> {
         let resource = self.discovery.find(&self.api, kind).await?;
-        let subject = Subject { verb: "list", resource: resource.named(), ..Subject::default() };
+        let subject = Subject { verb: "list", resource: resource.qualified_name(), ..Subject::default() };
         let base = format!(
             "{}?labelSelector={}&limit={}",
             resource.path("", ""),
@@ -272,33 +281,33 @@ impl Inner {
         }
     }
 
-    /// A failure; a kind that turns out to be gone is forgotten.
+    /// Converts an error, and invalidates the discovery cache if the kind no longer exists.
     pub(crate) fn failed(&self, error: Error, subject: &Subject, resource: &Resource) -> Failure {
         let failure = error.failure(subject);
         if failure.reason == Reason::NoSuchKind {
-            self.discovery.forget(&resource.kind.kind.group);
+            self.discovery.invalidate(&resource.kind.kind.group);
         }
         failure
     }
 }
 
-fn whole(resource: &Resource, object: Json) -> Live {
+fn full_object(resource: &Resource, object: Json) -> Live {
     let object = Arc::new(object);
     Live::read(&resource.kind, &object["metadata"], Some(object.clone())).with_status(resource.status)
 }
 
-fn is_definition(kind: &GroupKind) -> bool {
+fn is_crd(kind: &GroupKind) -> bool {
     kind.is("apiextensions.k8s.io", "CustomResourceDefinition")
 }
 
 fn subject(verb: &'static str, resource: &Resource, identity: &Identity) -> Result<Subject, Failure> {
     if resource.namespaced && identity.namespace.is_empty() {
-        let message = format!("{identity}: metadata.namespace: Required value: the kind lives in namespaces");
-        return Err(plain(Reason::Invalid, message));
+        let message = format!("{identity}: metadata.namespace: Required value: the kind is namespaced");
+        return Err(new_failure(Reason::Invalid, message));
     }
     Ok(Subject {
         verb,
-        resource: resource.named(),
+        resource: resource.qualified_name(),
         namespace: if resource.namespaced { identity.namespace.clone() } else { String::new() },
         name: identity.name.clone(),
     })
@@ -316,9 +325,9 @@ mod tests {
 
     use super::*;
 
-    /// A server with three pages of one autoscaler each, which takes its time for every answer.
+    /// A slow server with three pages of one autoscaler each.
     fn slow() -> Inner {
-        let answer = async |request: Request<Body>| {
+        let handler = async |request: Request<Body>| {
             sleep(Duration::from_secs(20)).await;
             let query = request.uri().query().unwrap_or_default().to_owned();
             let page = |name: &str, next: &str| json!({"metadata": {"continue": next}, "items": [{"metadata": {"name": name}}]});
@@ -333,7 +342,7 @@ mod tests {
             };
             Ok::<_, Infallible>(Response::new(Body::from(found.to_string().into_bytes())))
         };
-        Inner::new(Client::new(tower::service_fn(answer), "default"), PathBuf::new())
+        Inner::new(Client::new(tower::service_fn(handler), "default"), PathBuf::new())
     }
 
     fn autoscalers() -> Kind {
@@ -341,7 +350,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_list_is_read_to_its_end() {
+    async fn list_follows_all_pages() {
         let (namespace, name) = ("shop".to_owned(), String::new());
         let listed = slow().run(Op::List { kind: autoscalers(), namespace, name, labels: BTreeMap::new() }).await;
         let found = if let Outcome::Listed(found) = listed { found } else { Vec::new() };
@@ -350,7 +359,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_change_is_over_in_the_time_of_one_call_whatever_is_looked_up_for_it() {
+    async fn mutation_timeout_includes_discovery() {
         let start = Instant::now();
         let manifest = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
             "metadata": {"name": "a", "namespace": "shop"}});

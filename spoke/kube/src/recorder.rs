@@ -1,10 +1,9 @@
-//! What the spoke says in its cluster: Events, where `kubectl describe` shows them, and the ConfigMap
-//! with how it stands. One request each, best effort.
+//! Writes Kubernetes Events and the status ConfigMap. Each write is best effort and is not retried.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use http::Method;
+use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use spoke_core::port::{About, Failure, Note, STATUS_NAME, SYSTEM_NAMESPACE};
 use spoke_core::status::local::time;
@@ -17,25 +16,24 @@ use crate::failure::Subject;
 const MANAGER: &str = "drover-spoke";
 const CONFIG_MAPS: &str = "/api/v1/namespaces/drover-system/configmaps";
 
-/// What is known of the ConfigMap: Events about it name its uid, or `kubectl describe` passes them over.
+/// Caches the ConfigMap's uid: `kubectl describe` only shows Events that name it.
 #[derive(Default)]
-pub(crate) struct Voice {
+pub(crate) struct Recorder {
     status_uid: Mutex<String>,
 }
 
-impl Voice {
-    /// Writes the ConfigMap, whatever is there.
+impl Recorder {
+    /// Applies the status ConfigMap with force.
     pub(crate) async fn publish(&self, inner: &Inner, data: &BTreeMap<String, String>) -> Result<(), Failure> {
         let manifest = manifest(data);
         let path = format!("{CONFIG_MAPS}/{STATUS_NAME}?fieldManager={MANAGER}&force=true");
         let subject = status("patch");
         let written = inner.in_system_namespace(&inner.api, &subject, Method::PATCH, &path, APPLY, &manifest).await;
-        self.learn(&written.map_err(|error| error.failure(&subject))?);
+        self.cache_uid(&written.map_err(|error| error.failure(&subject))?);
         Ok(())
     }
 
-    /// Makes an Event.
-    pub(crate) async fn tell(&self, inner: &Inner, note: &Note) -> Result<(), Failure> {
+    pub(crate) async fn create_event(&self, inner: &Inner, note: &Note) -> Result<(), Failure> {
         let status_uid = match note.about {
             About::Status => self.status_uid(inner).await,
             About::Object { .. } => String::new(),
@@ -45,31 +43,31 @@ impl Voice {
         let subject =
             Subject { verb: "create", resource: "events".into(), namespace: namespace.to_owned(), name: String::new() };
         let path = format!("/api/v1/namespaces/{}/events", escaped(namespace));
-        let made = inner.api.call(Call::with(Method::POST, path, JSON, &event)).await;
-        made.map(drop).map_err(|error| error.failure(&subject))
+        let created = inner.api.call(Call::with(Method::POST, path, JSON, &event)).await;
+        created.map(drop).map_err(|error| error.failure(&subject))
     }
 
-    /// The uid of the ConfigMap, which is made where there is none yet; empty where that fails.
+    /// Returns the ConfigMap's uid, creating the ConfigMap if necessary. Empty if that fails.
     async fn status_uid(&self, inner: &Inner) -> String {
-        let known = self.status_uid.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if !known.is_empty() {
-            return known;
+        let cached = self.status_uid.lock().clone();
+        if !cached.is_empty() {
+            return cached;
         }
         let found = match inner.api.call(Call::get(format!("{CONFIG_MAPS}/{STATUS_NAME}"))).await {
             Err(error) if error.is_missing_object(&status("get")) => {
                 let subject = status("create");
-                // Not applied: what was published meanwhile must not be emptied.
+                // Create, not apply: an apply would wipe a status that was published in the meantime.
                 let empty = manifest(&BTreeMap::new());
                 inner.in_system_namespace(&inner.api, &subject, Method::POST, CONFIG_MAPS, JSON, &empty).await
             }
             found => found,
         };
-        found.map(|found| self.learn(&found)).unwrap_or(known)
+        found.map(|found| self.cache_uid(&found)).unwrap_or(cached)
     }
 
-    fn learn(&self, found: &Json) -> String {
+    fn cache_uid(&self, found: &Json) -> String {
         let uid = found["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
-        self.status_uid.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&uid);
+        self.status_uid.lock().clone_from(&uid);
         uid
     }
 }
@@ -85,7 +83,7 @@ fn status(verb: &'static str) -> Subject {
     Subject { verb, resource: "configmaps".into(), namespace: SYSTEM_NAMESPACE.into(), name: STATUS_NAME.into() }
 }
 
-/// The Event of a note. One about an object of the cluster's scope lies in `default`, as the API server asks.
+/// Builds the Event. The API server requires Events about cluster-scoped objects to be in `default`.
 fn event(note: &Note, status_uid: String) -> Json {
     let involved = match &note.about {
         About::Object { identity, version, uid } => {
@@ -132,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_lies_with_its_object() {
+    fn event_is_created_in_the_namespace_of_its_object() {
         let identity =
             |kind: GroupKind, namespace: &str| Identity { kind, namespace: namespace.into(), name: "x".into() };
         let about = |identity| About::Object { identity, version: "v1".into(), uid: "u".into() };

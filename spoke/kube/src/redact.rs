@@ -1,9 +1,9 @@
-//! What API servers say, without the values that they quote: those may be secret.
+//! Removes quoted object values, which may be secret, from the API server's error messages.
 
 use proto_model::limits;
 
-/// Cuts a text to what a failure may carry.
-pub(crate) fn cut(mut text: String) -> String {
+/// Truncates a message to the size limit of a failure.
+pub(crate) fn truncate_message(mut text: String) -> String {
     if text.len() > limits::FAILURE_BYTES_MAX {
         let end = text.floor_char_boundary(limits::FAILURE_BYTES_MAX - '…'.len_utf8());
         text.truncate(end);
@@ -12,9 +12,9 @@ pub(crate) fn cut(mut text: String) -> String {
     text
 }
 
-/// A message of several lines as one: the server says what is wrong with fields in another order each time, so that the
-/// same refusal would seem to be another one.
-pub(crate) fn in_one_line(text: &str) -> String {
+/// Joins a multi-line message into one line, in sorted order. The server lists field errors in random order, which
+/// would make the same error look different each time.
+pub(crate) fn single_line(text: &str) -> String {
     const SHOWN: usize = 3;
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     let first = lines.next().unwrap_or_default();
@@ -28,8 +28,7 @@ pub(crate) fn in_one_line(text: &str) -> String {
     format!("{first}{gap}{}{more}", rest.join("; "))
 }
 
-/// The message of one field's refusal without the value: `Invalid value: "x": must be y` becomes
-/// `Invalid value: must be y`.
+/// Removes the value from a field error: `Invalid value: "x": must be y` becomes `Invalid value: must be y`.
 pub(crate) fn without_value(message: &str) -> String {
     for kind in ["Invalid value", "Unsupported value", "Duplicate value", "Not found", "Too long", "Too many"] {
         let Some(rest) = message.strip_prefix(kind).and_then(|rest| rest.strip_prefix(": ")) else {
@@ -39,28 +38,30 @@ pub(crate) fn without_value(message: &str) -> String {
             Some(quoted) => after_quoted(quoted),
             None => rest.rsplit_once(": ").map(|(_, detail)| detail),
         };
-        // What stands without a value is a detail: "Too long: may not be more than 63 bytes".
+        // These have a detail but no value: "Too long: may not be more than 63 bytes".
         let detail = match detail {
             None if kind.starts_with("Too") => Some(rest),
             detail => detail,
         };
         return detail.map_or_else(|| kind.to_owned(), |detail| format!("{kind}: {detail}"));
     }
-    // Some that forbid a change go on with all that differs, values included.
+    // Some errors about immutable fields continue with a diff that includes values.
     message.lines().next().unwrap_or_default().trim_end().to_owned()
 }
 
-/// Which webhook could not be called, or refused, without what it said.
+/// Names the webhook that failed or denied the request, without the webhook's own message.
 pub(crate) fn webhook(message: &str) -> Option<String> {
-    let named = |start: &str| Some(message.split_once(start)?.1.strip_prefix('"')?.split_once('"')?.0);
-    if let Some(name) = named("failed calling webhook ").or_else(|| named("failed calling admission webhook ")) {
+    let name_after = |start: &str| Some(message.split_once(start)?.1.strip_prefix('"')?.split_once('"')?.0);
+    if let Some(name) =
+        name_after("failed calling webhook ").or_else(|| name_after("failed calling admission webhook "))
+    {
         return Some(format!("failed calling webhook \"{name}\""));
     }
-    let name = named("admission webhook ").filter(|_| message.contains("denied the request"))?;
+    let name = name_after("admission webhook ").filter(|_| message.contains("denied the request"))?;
     Some(format!("admission webhook \"{name}\" denied the request"))
 }
 
-/// What follows a quoted text and `: `.
+/// Returns the text after the closing quote and `: `.
 fn after_quoted(quoted: &str) -> Option<&str> {
     let mut escaped = false;
     for (at, byte) in quoted.bytes().enumerate() {
@@ -74,10 +75,10 @@ fn after_quoted(quoted: &str) -> Option<&str> {
     None
 }
 
-/// A message as a whole, cut before what is known to quote an object.
+/// Cuts a message before the first phrase that is known to introduce object content.
 pub(crate) fn without_excerpt(message: &str) -> &str {
     let ends = [", got ", ", error found in #", "...|", " Invalid value: ", "parsing time ", "cannot unmarshal "];
-    let end = ends.iter().filter_map(|mark| message.find(mark)).min();
+    let end = ends.iter().filter_map(|marker| message.find(marker)).min();
     end.map_or(message, |end| message[..end].trim_end_matches([' ', ':', ',']))
 }
 
@@ -86,21 +87,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_of_fields_is_one_line_in_one_order() {
-        let said = |fields: [&str; 4]| {
-            in_one_line(&format!("failed to create typed patch object: errors:\n  {}", fields.join("\n  ")))
+    fn joins_field_errors_in_sorted_order() {
+        let join = |fields: [&str; 4]| {
+            single_line(&format!("failed to create typed patch object: errors:\n  {}", fields.join("\n  ")))
         };
-        let words = said([".data.b: expected string", ".data.a: expected string", ".data.d: x", ".data.c: x"]);
+        let joined = join([".data.b: expected string", ".data.a: expected string", ".data.d: x", ".data.c: x"]);
         let all = "failed to create typed patch object: errors: .data.a: expected string; .data.b: expected string; \
                    .data.c: x; and 1 more";
-        assert_eq!(words, all);
-        assert_eq!(said([".data.d: x", ".data.c: x", ".data.b: expected string", ".data.a: expected string"]), all);
-        assert_eq!(in_one_line("plain"), "plain");
+        assert_eq!(joined, all);
+        assert_eq!(join([".data.d: x", ".data.c: x", ".data.b: expected string", ".data.a: expected string"]), all);
+        assert_eq!(single_line("plain"), "plain");
     }
 
     #[test]
-    fn values_do_not_come_through() {
-        for (message, wanted) in [
+    fn removes_values() {
+        for (message, expected) in [
             ("Invalid value: \"a\\\": b\": must be y", "Invalid value: must be y"),
             (
                 "Invalid value: 99999: must be between 1 and 65535, inclusive",
@@ -122,29 +123,29 @@ mod tests {
                 "Forbidden: pod updates may not change fields other than `spec.tolerations`",
             ),
         ] {
-            assert_eq!(without_value(message), wanted);
+            assert_eq!(without_value(message), expected);
         }
     }
 
     #[test]
-    fn webhooks_are_named_without_their_words() {
+    fn names_webhook_without_its_message() {
         let down = "Internal error occurred: failed calling webhook \"a.example\": failed to call webhook: Post \"x\"";
         assert_eq!(webhook(down).as_deref(), Some("failed calling webhook \"a.example\""));
-        let no = "admission webhook \"b.example\" denied the request: it holds s3cret";
-        assert_eq!(webhook(no).as_deref(), Some("admission webhook \"b.example\" denied the request"));
+        let denied = "admission webhook \"b.example\" denied the request: it holds s3cret";
+        assert_eq!(webhook(denied).as_deref(), Some("admission webhook \"b.example\" denied the request"));
         assert_eq!(webhook("Secret \"x\" is invalid"), None);
     }
 
     #[test]
-    fn an_excerpt_is_cut_off() {
+    fn cuts_off_object_excerpt() {
         let message =
             "failed to create typed patch object: .data.x: expected string, got &value.valueUnstructured{Value:1}";
         assert_eq!(without_excerpt(message), "failed to create typed patch object: .data.x: expected string");
     }
 
     #[test]
-    fn long_texts_are_cut_between_characters() {
-        let text = cut("ä".repeat(2_000));
+    fn truncates_at_character_boundary() {
+        let text = truncate_message("ä".repeat(2_000));
         assert!(text.len() <= limits::FAILURE_BYTES_MAX && text.ends_with('…'));
     }
 }

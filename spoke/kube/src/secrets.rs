@@ -1,132 +1,131 @@
-//! The ledger in the cluster: reading and writing its Secrets, and the files that they name.
+//! Loads and stores the ledger: its Secrets in the cluster, and the files on the volume that they refer to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use http::Method;
+use parking_lot::Mutex;
 use proto_model::{Digest, limits};
 use serde_json::Value as Json;
 use spoke_core::ledger::ROOT_KEY;
 use spoke_core::port::{Failure, Reason, SYSTEM_NAMESPACE, Write};
 
 use crate::api::{APPLY, Call, JSON, escaped};
-use crate::ledger_spill::{Aside, Follows, is_kept_out};
 use crate::cluster::{Inner, delete_options};
-use crate::failure::{Subject, plain};
-use crate::ledger::{LABEL, Place, Seen, Stored, Unpacked, compress, files, index_name, is_pack, name, pack, unpack};
+use crate::failure::{Subject, new_failure};
+use crate::ledger::{
+    IndexVersion, LABEL, Location, StoredRecord, Unpacked, compress, files, index_name, is_pack, name, pack, unpack,
+};
+use crate::ledger_spill::{Spill, SpillBase, is_webhook_rejection};
 use crate::volume::Volume;
 
-const ALL: &str = "/api/v1/namespaces/drover-system/secrets";
+const COLLECTION_PATH: &str = "/api/v1/namespaces/drover-system/secrets";
 const MANAGER: &str = "drover-spoke";
 
-/// Where records lie, so that what is no longer needed is removed.
+/// The ledger's storage. Tracks where each record is, so that unused chunks and files can be deleted.
 pub(crate) struct Secrets {
     volume: Volume,
-    aside: Aside,
-    known: Mutex<Known>,
-    /// One writes at a time.
-    turn: tokio::sync::Mutex<()>,
-    /// What was found when nobody waited for an answer, and changes what the ledger is.
-    owed: Mutex<Option<Failure>>,
+    spill: Spill,
+    cache: Mutex<Cache>,
+    /// Serializes loads and writes.
+    write_lock: tokio::sync::Mutex<()>,
+    /// A failure from a background flush that invalidates the ledger. The next `store` returns it.
+    deferred_failure: Mutex<Option<Failure>>,
 }
 
 #[derive(Default)]
-struct Known {
-    places: BTreeMap<String, Stored>,
+struct Cache {
+    locations: BTreeMap<String, StoredRecord>,
     orphans: BTreeSet<String>,
-    /// Digests of records that were sent, and of which no answer came.
+    /// Digests of writes that got no response and may have succeeded.
     sent: BTreeMap<String, Digest>,
-    /// Whether a file lost its Secret since the others were removed.
-    has_old_files: bool,
+    /// Whether the volume may have files that no Secret refers to.
+    has_unused_files: bool,
 }
 
-impl Known {
-    /// Where a record is to lie: a pack beyond what the cluster is to hold, on the volume. What the same write removes
-    /// afterwards takes no room from what replaces it.
-    fn place(&self, key: &str, bytes: usize, removed: &[String]) -> Place {
-        let stays = |other: &String| is_pack(other) && other != key && !removed.contains(other);
-        let packs = self.places.iter().filter(|(other, _)| stays(other));
-        let held: usize = packs.map(|(_, stored)| stored.cluster_bytes).sum();
-        match is_pack(key) && held.saturating_add(bytes) > limits::LEDGER_CLUSTER_BYTES_MAX {
-            true => Place::Volume,
-            false => Place::Cluster,
+impl Cache {
+    /// Chooses where to store a record: packs beyond the cluster's size budget go to the volume. Records that the same
+    /// write deletes do not count against the budget.
+    fn choose_location(&self, key: &str, bytes: usize, deletes: &[String]) -> Location {
+        let is_kept = |other: &String| is_pack(other) && other != key && !deletes.contains(other);
+        let packs = self.locations.iter().filter(|(other, _)| is_kept(other));
+        let existing: usize = packs.map(|(_, stored)| stored.cluster_bytes).sum();
+        match is_pack(key) && existing.saturating_add(bytes) > limits::LEDGER_CLUSTER_BYTES_MAX {
+            true => Location::Volume,
+            false => Location::Cluster,
         }
     }
 
-    /// A record lies elsewhere than before, or nowhere.
-    fn moved(&mut self, key: &str, to: Option<Stored>) {
+    /// Records a new location, or a deletion. The previous chunks and file become garbage.
+    fn set_location(&mut self, key: &str, to: Option<StoredRecord>) {
         let chunks = to.as_ref().map(|stored| stored.chunks.clone()).unwrap_or_default();
         let file = to.as_ref().and_then(|stored| stored.file.clone());
         let before = match to {
-            Some(stored) => self.places.insert(key.to_owned(), stored),
-            None => self.places.remove(key),
+            Some(stored) => self.locations.insert(key.to_owned(), stored),
+            None => self.locations.remove(key),
         };
         let before = before.unwrap_or_default();
         self.orphans.retain(|name| !chunks.contains(name));
         self.orphans.extend(before.chunks.difference(&chunks).cloned());
-        self.has_old_files |= before.file.is_some() && before.file != file;
+        self.has_unused_files |= before.file.is_some() && before.file != file;
     }
 
-    /// Not all chunks of a pack could be written: no index names those that were.
-    fn left_over(&mut self, key: &str, chunks: &BTreeSet<String>) {
-        let held = self.places.get(key).map(|stored| stored.chunks.clone()).unwrap_or_default();
+    /// Marks the chunks of a partially written pack as garbage: no index refers to them.
+    fn mark_orphans(&mut self, key: &str, chunks: &BTreeSet<String>) {
+        let existing = self.locations.get(key).map(|stored| stored.chunks.clone()).unwrap_or_default();
         if is_pack(key) {
-            self.orphans.extend(chunks.difference(&held).cloned());
+            self.orphans.extend(chunks.difference(&existing).cloned());
         }
     }
 
-    fn seen(&self, key: &str) -> Seen {
-        self.places.get(key).map(|stored| stored.seen.clone()).unwrap_or_default()
+    fn index_version(&self, key: &str) -> IndexVersion {
+        self.locations.get(key).map(|stored| stored.index_version.clone()).unwrap_or_default()
     }
 
-    fn follows(&self, key: &str) -> Follows {
-        Follows { seen: self.seen(key), sent: self.sent.get(key).copied() }
+    fn base(&self, key: &str) -> SpillBase {
+        SpillBase { index_version: self.index_version(key), sent: self.sent.get(key).copied() }
     }
 
     fn files(&self) -> BTreeSet<String> {
-        self.places.values().filter_map(|stored| stored.file.clone()).collect()
+        self.locations.values().filter_map(|stored| stored.file.clone()).collect()
     }
 }
 
 impl Secrets {
-    /// `folder` takes the packs for which the cluster has no room.
+    /// `folder` stores the packs that do not fit in the cluster, and spilled records.
     pub(crate) fn new(folder: PathBuf) -> Self {
-        let aside = Aside::new(folder.clone());
+        let spill = Spill::new(folder.clone());
         Self {
             volume: Volume::new(folder),
-            aside,
-            known: Mutex::default(),
-            turn: tokio::sync::Mutex::default(),
-            owed: Mutex::default(),
+            spill,
+            cache: Mutex::default(),
+            write_lock: tokio::sync::Mutex::default(),
+            deferred_failure: Mutex::default(),
         }
     }
 
-    /// Why records wait outside of the cluster; empty where none do.
-    pub(crate) fn trouble(&self) -> String {
-        match self.aside.why() {
-            why if why.is_empty() => why,
-            why => format!("{why}; until that lets it in, it waits on the volume, and everything goes on"),
+    /// Why records are spilled to the volume; empty if none are.
+    pub(crate) fn spill_reason(&self) -> String {
+        match self.spill.reason() {
+            reason if reason.is_empty() => reason,
+            reason => format!(
+                "{reason}; the ledger is stored on the volume until this is resolved, and reconciliation continues"
+            ),
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Reads all records.
     pub(crate) async fn load(&self, inner: &Inner) -> Result<BTreeMap<String, Vec<u8>>, Failure> {
-        let _turn = self.turn.lock().await;
+        let _guard = self.write_lock.lock().await;
         self.read(inner).await
     }
 
     async fn read(&self, inner: &Inner) -> Result<BTreeMap<String, Vec<u8>>, Failure> {
         let subject = subject("list", String::new());
-        let base = format!("{ALL}?labelSelector={}&limit={}", escaped(LABEL), limits::LEDGER_PAGE_SECRETS);
+        let base = format!("{COLLECTION_PATH}?labelSelector={}&limit={}", escaped(LABEL), limits::LEDGER_PAGE_SECRETS);
         let mut path = base.clone();
         let mut secrets: Vec<Json> = Vec::new();
         loop {
-            let page = inner.records.call(Call::get(path)).await;
+            let page = inner.ledger_api.call(Call::get(path)).await;
             let mut page = page.map_err(|error| error.failure(&subject))?;
             if let Some(items) = page["items"].as_array_mut() {
                 secrets.append(items);
@@ -137,76 +136,79 @@ impl Secrets {
             }
         }
         let files = self.volume.read(files(&secrets)).await;
-        let unpacked = unpack(&secrets, &files).map_err(|why| plain(Reason::Server, why))?;
-        let Unpacked { mut records, places, orphans } = unpacked;
-        self.aside.lay_over(&places, &mut records)?;
-        *self.known() = Known { places, orphans, ..Known::default() };
+        let unpacked = unpack(&secrets, &files).map_err(|reason| new_failure(Reason::Server, reason))?;
+        let Unpacked { mut records, locations, orphans } = unpacked;
+        self.spill.overlay(&locations, &mut records)?;
+        *self.cache.lock() = Cache { locations, orphans, ..Cache::default() };
         Ok(records)
     }
 
-    /// Puts and deletes records, one after another.
+    /// Writes the puts, then the deletes, one at a time.
     pub(crate) async fn store(&self, inner: &Inner, write: Write) -> Result<(), Failure> {
-        let _turn = self.turn.lock().await;
-        if let Some(failure) = self.owed.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        let _guard = self.write_lock.lock().await;
+        if let Some(failure) = self.deferred_failure.lock().take() {
             return Err(failure);
         }
-        self.bring_in(inner).await?;
+        self.flush_spill(inner).await?;
         for (key, value) in &write.puts {
             self.write(inner, key, Some(value), &write.deletes).await?;
         }
         for key in &write.deletes {
             self.write(inner, key, None, &[]).await?;
         }
-        if self.aside.is_empty() {
-            self.tidy(inner).await;
+        if self.spill.is_empty() {
+            self.collect_garbage(inner).await;
         }
         Ok(())
     }
 
-    /// Tries again to write what waits outside of the cluster, where it is time for that.
-    pub(crate) async fn catch_up(&self, inner: &Inner) {
-        if self.aside.is_due() {
-            let _turn = self.turn.lock().await;
-            if let Err(failure) = self.bring_in(inner).await {
-                tracing::debug!(%failure, "the ledger goes on waiting on the volume");
+    /// Writes the spilled records to the cluster, if a retry is due.
+    pub(crate) async fn flush_in_background(&self, inner: &Inner) {
+        if self.spill.is_due() {
+            let _guard = self.write_lock.lock().await;
+            if let Err(failure) = self.flush_spill(inner).await {
+                tracing::debug!(%failure, "cannot move the spilled ledger back to the cluster yet");
                 if matches!(failure.reason, Reason::Gone | Reason::Conflict) {
-                    *self.owed.lock().unwrap_or_else(PoisonError::into_inner) = Some(failure);
+                    *self.deferred_failure.lock() = Some(failure);
                 }
             }
         }
     }
 
-    /// Writes what waits on the volume. While some of it does, everything newer has to as well.
-    async fn bring_in(&self, inner: &Inner) -> Result<(), Failure> {
-        if !self.aside.is_due() {
+    /// While any spilled record remains, all newer writes must be spilled too.
+    async fn flush_spill(&self, inner: &Inner) -> Result<(), Failure> {
+        if !self.spill.is_due() {
             return Ok(());
         }
-        for key in self.aside.keys() {
-            let value = self.aside.value(&key)?;
+        for key in self.spill.keys() {
+            let value = self.spill.value(&key)?;
             match self.write_through(inner, &key, value.as_deref(), &[]).await {
-                Ok(()) => self.aside.forget(&key),
-                // Where there is no room for all of it at once, it stays where it is.
-                Err(refused) if is_kept_out(&refused) || matches!(refused.reason, Reason::Quota | Reason::NoRoom) => {
-                    self.aside.begin(&refused);
+                Ok(()) => self.spill.remove(&key),
+                // Keep spilling also if the cluster has no room for all records at once.
+                Err(rejection)
+                    if is_webhook_rejection(&rejection)
+                        || matches!(rejection.reason, Reason::Quota | Reason::NoRoom) =>
+                {
+                    self.spill.begin(&rejection);
                     return Ok(());
                 }
                 Err(failure) => return Err(failure),
             }
         }
-        self.aside.end_if_empty();
+        self.spill.end_if_empty();
         Ok(())
     }
 
-    /// Writes a record, or removes it where there is no value: into the cluster or, where webhooks keep it out, aside.
-    async fn write(&self, inner: &Inner, key: &str, value: Option<&[u8]>, removed: &[String]) -> Result<(), Failure> {
-        if self.aside.is_empty() {
-            match self.write_through(inner, key, value, removed).await {
-                Err(refused) if is_kept_out(&refused) => self.aside.begin(&refused),
-                answer => return answer,
+    /// Writes a record, or deletes it if `value` is `None`. Spills to the volume if a webhook rejects the Secret.
+    async fn write(&self, inner: &Inner, key: &str, value: Option<&[u8]>, deletes: &[String]) -> Result<(), Failure> {
+        if self.spill.is_empty() {
+            match self.write_through(inner, key, value, deletes).await {
+                Err(rejection) if is_webhook_rejection(&rejection) => self.spill.begin(&rejection),
+                result => return result,
             }
         }
-        let follows = self.known().follows(key);
-        self.aside.keep(key, follows, value).await
+        let base = self.cache.lock().base(key);
+        self.spill.put(key, base, value).await
     }
 
     async fn write_through(
@@ -214,127 +216,128 @@ impl Secrets {
         inner: &Inner,
         key: &str,
         value: Option<&[u8]>,
-        removed: &[String],
+        deletes: &[String],
     ) -> Result<(), Failure> {
         if let Some(value) = value {
-            let before = self.known().sent.insert(key.to_owned(), Digest::of(value));
-            let written = self.put(inner, key, value, removed).await;
+            let before = self.cache.lock().sent.insert(key.to_owned(), Digest::of(value));
+            let written = self.put(inner, key, value, deletes).await;
             match &written {
                 Err(failure) if matches!(failure.reason, Reason::Unreachable | Reason::Server) => {}
-                // It was refused, and what was sent before it may be there still.
+                // This write was rejected, but an earlier unconfirmed one may still have succeeded.
                 Err(_) => {
-                    let mut known = self.known();
-                    known.sent.remove(key);
-                    known.sent.extend(before.map(|before| (key.to_owned(), before)));
+                    let mut cache = self.cache.lock();
+                    cache.sent.remove(key);
+                    cache.sent.extend(before.map(|before| (key.to_owned(), before)));
                 }
-                Ok(()) => drop(self.known().sent.remove(key)),
+                Ok(()) => drop(self.cache.lock().sent.remove(key)),
             }
             return written;
         }
-        let seen = self.known().seen(key);
-        delete(inner, &index_name(key), &seen).await?;
-        self.known().moved(key, None);
+        let index_version = self.cache.lock().index_version(key);
+        delete(inner, &index_name(key), &index_version).await?;
+        self.cache.lock().set_location(key, None);
         Ok(())
     }
 
-    async fn put(&self, inner: &Inner, key: &str, value: &[u8], removed: &[String]) -> Result<(), Failure> {
-        let body = compress(key, value).map_err(|why| plain(Reason::NoRoom, why))?;
+    async fn put(&self, inner: &Inner, key: &str, value: &[u8], deletes: &[String]) -> Result<(), Failure> {
+        let body = compress(key, value).map_err(|reason| new_failure(Reason::NoRoom, reason))?;
         let bytes = body.len();
-        let place = self.known().place(key, bytes, removed);
-        let mut packed = pack(key, value, body, place);
+        let location = self.cache.lock().choose_location(key, bytes, deletes);
+        let mut packed = pack(key, value, body, location);
         let chunks = packed.chunk_names();
-        let mut stored = Stored { cluster_bytes: bytes, chunks, ..Stored::default() };
+        let mut stored = StoredRecord { cluster_bytes: bytes, chunks, ..StoredRecord::default() };
         if let Some((file, body)) = packed.file {
-            stored = Stored { cluster_bytes: 0, file: Some(file.clone()), ..stored };
+            stored = StoredRecord { cluster_bytes: 0, file: Some(file.clone()), ..stored };
             self.volume.write(file, body).await?;
-            // It is, until a Secret names it.
-            self.known().has_old_files = true;
+            // The file is garbage until the index refers to it.
+            self.cache.lock().has_unused_files = true;
         }
         for chunk in &packed.chunks {
             let subject = subject("create", name(chunk));
-            let path = format!("{ALL}?fieldManager={MANAGER}");
-            match inner.in_system_namespace(&inner.records, &subject, Method::POST, &path, JSON, chunk).await {
+            let path = format!("{COLLECTION_PATH}?fieldManager={MANAGER}");
+            match inner.in_system_namespace(&inner.ledger_api, &subject, Method::POST, &path, JSON, chunk).await {
                 Ok(_) => {}
-                // Named by its content: it is the same.
+                // Chunks are content-addressed, so the existing one is identical.
                 Err(error) if error.is_code(409) => {}
                 Err(error) => {
-                    self.known().left_over(key, &stored.chunks);
+                    self.cache.lock().mark_orphans(key, &stored.chunks);
                     return Err(error.failure(&subject));
                 }
             }
         }
-        let seen = self.known().seen(key);
-        seen.guard(&mut packed.index);
-        let had_root = self.known().places.contains_key(ROOT_KEY);
-        stored.seen = match put_index(inner, &packed.index, had_root).await {
+        let index_version = self.cache.lock().index_version(key);
+        index_version.add_preconditions(&mut packed.index);
+        let had_root = self.cache.lock().locations.contains_key(ROOT_KEY);
+        stored.index_version = match put_index(inner, &packed.index, had_root).await {
             Err(failure) if failure.reason == Reason::Gone => {
-                // What else is gone is written as if for the first time.
+                // Reload, so that other deleted records are created again instead of updated.
                 self.read(inner).await?;
                 return Err(failure);
             }
-            answer => answer?,
+            result => result?,
         };
-        self.known().moved(key, Some(stored));
+        self.cache.lock().set_location(key, Some(stored));
         Ok(())
     }
 
-    /// Removes chunks and files that no index names. What fails is tried again after the next write.
-    async fn tidy(&self, inner: &Inner) {
+    /// Deletes chunks and files that no index refers to. Failures are retried after the next write.
+    async fn collect_garbage(&self, inner: &Inner) {
         let files = {
-            let mut known = self.known();
-            std::mem::take(&mut known.has_old_files).then(|| known.files())
+            let mut cache = self.cache.lock();
+            std::mem::take(&mut cache.has_unused_files).then(|| cache.files())
         };
         if let Some(files) = files {
-            self.volume.keep(files).await;
+            self.volume.retain(files).await;
         }
-        let orphans = self.known().orphans.clone();
+        let orphans = self.cache.lock().orphans.clone();
         for orphan in orphans {
-            match delete(inner, &orphan, &Seen::default()).await {
+            match delete(inner, &orphan, &IndexVersion::default()).await {
                 Ok(()) => {
-                    self.known().orphans.remove(&orphan);
+                    self.cache.lock().orphans.remove(&orphan);
                 }
                 Err(failure) => {
-                    tracing::debug!(secret = %orphan, %failure, "a piece of an old ledger record stays for now");
+                    tracing::debug!(secret = %orphan, %failure, "cannot delete an unused ledger chunk; will retry");
                 }
             }
         }
     }
 }
 
-/// Writes an index, and says which writing of it this was. Where another spoke wrote it meanwhile, it keeps what that
-/// one wrote: this one was held up, and what it knows is old.
-async fn put_index(inner: &Inner, index: &Json, had_root: bool) -> Result<Seen, Failure> {
+/// Writes an index and returns its new version. Fails if another spoke has written it in the meantime, because this
+/// spoke's state is then stale.
+async fn put_index(inner: &Inner, index: &Json, had_root: bool) -> Result<IndexVersion, Failure> {
     let subject = subject("patch", name(index));
-    let path = format!("{ALL}/{}?fieldManager={MANAGER}&force=true", subject.name);
-    let refused = match inner.in_system_namespace(&inner.records, &subject, Method::PATCH, &path, APPLY, index).await {
-        Ok(written) => return Ok(Seen::of(&written)),
-        Err(error) if error.is_code(409) => error.failure(&subject),
-        Err(error) => return Err(error.failure(&subject)),
-    };
-    // Its own, of which the answer was lost.
-    match inner.records.call(Call::get(format!("{ALL}/{}", subject.name))).await {
-        Ok(found) if found["data"] == index["data"] => Ok(Seen::of(&found)),
+    let path = format!("{COLLECTION_PATH}/{}?fieldManager={MANAGER}&force=true", subject.name);
+    let rejection =
+        match inner.in_system_namespace(&inner.ledger_api, &subject, Method::PATCH, &path, APPLY, index).await {
+            Ok(written) => return Ok(IndexVersion::of(&written)),
+            Err(error) if error.is_code(409) => error.failure(&subject),
+            Err(error) => return Err(error.failure(&subject)),
+        };
+    // The conflict may be with our own earlier write, whose response was lost.
+    match inner.ledger_api.call(Call::get(format!("{COLLECTION_PATH}/{}", subject.name))).await {
+        Ok(found) if found["data"] == index["data"] => Ok(IndexVersion::of(&found)),
         Err(error) if error.is_code(404) => {
-            // Another spoke never removes the root: where that is gone, it was somebody who knows nothing of it.
-            let root = inner.records.call(Call::get(format!("{ALL}/{}", index_name(ROOT_KEY)))).await;
-            let gone = || plain(Reason::Gone, format!("Secret {SYSTEM_NAMESPACE}/{} was removed", subject.name));
+            // Spokes never delete the root record, so if it is missing, the ledger was deleted from outside.
+            let root = inner.ledger_api.call(Call::get(format!("{COLLECTION_PATH}/{}", index_name(ROOT_KEY)))).await;
+            let gone = || new_failure(Reason::Gone, format!("Secret {SYSTEM_NAMESPACE}/{} was deleted", subject.name));
             let is_gone = had_root && root.is_err_and(|error| error.is_code(404));
-            // A cluster installed anew must not get what the old one had: what it is, is asked first.
-            let is_gone = is_gone && !inner.is_another().await.unwrap_or(true);
-            Err(if is_gone { gone() } else { refused })
+            // A reinstalled cluster must not receive the old cluster's ledger, so check its uid first.
+            let is_gone = is_gone && !inner.is_replaced().await.unwrap_or(true);
+            Err(if is_gone { gone() } else { rejection })
         }
-        _ => Err(refused),
+        _ => Err(rejection),
     }
 }
 
-async fn delete(inner: &Inner, name: &str, seen: &Seen) -> Result<(), Failure> {
+async fn delete(inner: &Inner, name: &str, index_version: &IndexVersion) -> Result<(), Failure> {
     let subject = subject("delete", name.to_owned());
     let (content, mut body) = delete_options();
-    if let Some(preconditions) = seen.preconditions() {
+    if let Some(preconditions) = index_version.preconditions() {
         body["preconditions"] = preconditions;
     }
-    let call = Call::with(Method::DELETE, format!("{ALL}/{name}"), content, &body);
-    match inner.records.call(call).await {
+    let call = Call::with(Method::DELETE, format!("{COLLECTION_PATH}/{name}"), content, &body);
+    match inner.ledger_api.call(call).await {
         Ok(_) => Ok(()),
         Err(error) if error.is_missing_object(&subject) => Ok(()),
         Err(error) => Err(error.failure(&subject)),
@@ -350,47 +353,57 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packs_alone_go_to_the_volume_when_the_cluster_has_no_room() {
-        let mut known = Known::default();
-        let most = limits::LEDGER_CLUSTER_BYTES_MAX;
-        let in_cluster = |bytes| Some(Stored { cluster_bytes: bytes, ..Stored::default() });
-        assert_eq!(known.place("bundle/main/a/1", most, &[]), Place::Cluster);
-        assert_eq!(known.place("bundle/main/a/1", most + 1, &[]), Place::Volume);
-        assert_eq!(known.place("inventory/main/a", most + 1, &[]), Place::Cluster);
-        known.moved("bundle/main/a/1", in_cluster(most));
-        known.moved("inventory/main/a", in_cluster(most));
-        assert_eq!(known.place("bundle/main/b/1", 1, &[]), Place::Volume);
-        // It takes its own place.
-        assert_eq!(known.place("bundle/main/a/1", most, &[]), Place::Cluster);
+    fn only_packs_overflow_to_the_volume() {
+        let mut cache = Cache::default();
+        let budget = limits::LEDGER_CLUSTER_BYTES_MAX;
+        let in_cluster = |bytes| Some(StoredRecord { cluster_bytes: bytes, ..StoredRecord::default() });
+        assert_eq!(cache.choose_location("bundle/main/a/1", budget, &[]), Location::Cluster);
+        assert_eq!(cache.choose_location("bundle/main/a/1", budget + 1, &[]), Location::Volume);
+        assert_eq!(cache.choose_location("inventory/main/a", budget + 1, &[]), Location::Cluster);
+        cache.set_location("bundle/main/a/1", in_cluster(budget));
+        cache.set_location("inventory/main/a", in_cluster(budget));
+        assert_eq!(cache.choose_location("bundle/main/b/1", 1, &[]), Location::Volume);
+        // A record's previous size does not count against its replacement.
+        assert_eq!(cache.choose_location("bundle/main/a/1", budget, &[]), Location::Cluster);
         let old = ["bundle/main/a/1".to_owned()];
-        assert_eq!(known.place("bundle/main/a/2", most, &old), Place::Cluster, "the one that it replaces goes");
-        known.moved("bundle/main/a/1", None);
-        assert_eq!(known.place("bundle/main/b/1", 1, &[]), Place::Cluster);
+        assert_eq!(
+            cache.choose_location("bundle/main/a/2", budget, &old),
+            Location::Cluster,
+            "the replaced pack is deleted"
+        );
+        cache.set_location("bundle/main/a/1", None);
+        assert_eq!(cache.choose_location("bundle/main/b/1", 1, &[]), Location::Cluster);
     }
 
     #[test]
-    fn what_was_written_of_a_pack_that_has_no_room_goes() {
-        let mut known = Known::default();
+    fn chunks_of_partially_written_pack_become_orphans() {
+        let mut cache = Cache::default();
         let chunks = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<_>>();
-        known.moved("bundle/main/a/1", Some(Stored { chunks: chunks(&["held"]), ..Stored::default() }));
-        known.left_over("bundle/main/a/1", &chunks(&["held", "new"]));
-        known.left_over("inventory/main/a", &chunks(&["theirs"]));
-        assert_eq!(known.orphans, chunks(&["new"]), "what an inventory may need stays");
-        known.moved("bundle/main/a/1", Some(Stored { chunks: chunks(&["held", "new"]), ..Stored::default() }));
-        assert!(known.orphans.is_empty());
+        cache.set_location(
+            "bundle/main/a/1",
+            Some(StoredRecord { chunks: chunks(&["held"]), ..StoredRecord::default() }),
+        );
+        cache.mark_orphans("bundle/main/a/1", &chunks(&["held", "new"]));
+        cache.mark_orphans("inventory/main/a", &chunks(&["theirs"]));
+        assert_eq!(cache.orphans, chunks(&["new"]), "chunks that an inventory may need are kept");
+        cache.set_location(
+            "bundle/main/a/1",
+            Some(StoredRecord { chunks: chunks(&["held", "new"]), ..StoredRecord::default() }),
+        );
+        assert!(cache.orphans.is_empty());
     }
 
     #[test]
-    fn a_file_is_old_when_its_record_moved() {
-        let mut known = Known::default();
-        let file = |name: &str| Some(Stored { file: Some(name.into()), ..Stored::default() });
-        known.moved("bundle/main/a/1", file("x"));
-        known.moved("bundle/main/a/1", file("x"));
-        assert!(!known.has_old_files);
-        known.moved("bundle/main/a/1", file("y"));
-        assert!(known.has_old_files && known.files() == BTreeSet::from(["y".into()]));
-        known.has_old_files = false;
-        known.moved("bundle/main/a/1", None);
-        assert!(known.has_old_files && known.files().is_empty());
+    fn file_becomes_garbage_when_its_record_moves() {
+        let mut cache = Cache::default();
+        let file = |name: &str| Some(StoredRecord { file: Some(name.into()), ..StoredRecord::default() });
+        cache.set_location("bundle/main/a/1", file("x"));
+        cache.set_location("bundle/main/a/1", file("x"));
+        assert!(!cache.has_unused_files);
+        cache.set_location("bundle/main/a/1", file("y"));
+        assert!(cache.has_unused_files && cache.files() == BTreeSet::from(["y".into()]));
+        cache.has_unused_files = false;
+        cache.set_location("bundle/main/a/1", None);
+        assert!(cache.has_unused_files && cache.files().is_empty());
     }
 }

@@ -1,5 +1,5 @@
-//! The volume: packs for which the cluster has no room lie in files, named by the digest of what
-//! is in them. A Secret names each (see `ledger`); a file that none names is nothing.
+//! Stores packs that do not fit in the cluster as content-addressed files on the spoke's volume. An index Secret refers
+//! to each file (see `ledger`); unreferenced files are garbage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -10,18 +10,17 @@ use std::path::{Path, PathBuf};
 use proto_model::{Digest, limits};
 use spoke_core::port::{Failure, Reason};
 
-use crate::failure::plain;
+use crate::failure::new_failure;
 
 const EXTENSION: &str = ".pack";
-/// A file that is being written.
-const FRESH: &str = "fresh";
+/// Temporary name of the file being written.
+const TEMP_FILE: &str = "fresh";
 
-/// The name of the file for these bytes.
 pub(crate) fn file_name(body: &[u8]) -> String {
     format!("{}{EXTENSION}", Digest::of(body))
 }
 
-/// A folder of the spoke's own, made when there is something to put into it.
+/// A folder that only this spoke uses. Created on the first write.
 #[derive(Clone, Debug)]
 pub(crate) struct Volume {
     folder: PathBuf,
@@ -32,21 +31,17 @@ impl Volume {
         Self { folder }
     }
 
-    /// Reads these files, and removes all others. What is missing, damaged or can't be read is
-    /// absent.
+    /// Reads the named files and deletes all other packs. Missing, corrupt and unreadable files are left out.
     pub(crate) async fn read(&self, names: BTreeSet<String>) -> BTreeMap<String, Vec<u8>> {
         let folder = self.folder.clone();
         let read = tokio::task::spawn_blocking(move || {
-            keep(&folder, &names);
+            retain(&folder, &names);
             names.into_iter().filter_map(|name| read(&folder, &name).map(|body| (name, body))).collect()
         });
         read.await.unwrap_or_default()
     }
 
-    /// Writes a file: afterwards it is durable.
-    ///
-    /// # Errors
-    /// The disk is full or fails.
+    /// Writes a file durably.
     pub(crate) async fn write(&self, name: String, body: Vec<u8>) -> Result<(), Failure> {
         let folder = self.folder.clone();
         let bytes = body.len();
@@ -54,38 +49,41 @@ impl Volume {
         let error = match written {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => error.to_string(),
-            Err(ended) => ended.to_string(),
+            Err(join_error) => join_error.to_string(),
         };
         let folder = self.folder.display();
-        Err(plain(
+        Err(new_failure(
             Reason::NoRoom,
             format!(
-                "a pack of {bytes} bytes has no room beside the {} that the cluster holds, and {folder} does not take \
-                 it: {error}; make room there",
+                "bundle content of {bytes} bytes exceeds the ledger's budget of {} bytes in the cluster and \
+                 cannot be written to {folder}: {error}; free space on that volume",
                 limits::LEDGER_CLUSTER_BYTES_MAX
             ),
         ))
     }
 
-    /// Removes all files but these, best effort: what stays is removed by the next call.
-    pub(crate) async fn keep(&self, names: BTreeSet<String>) {
+    /// Deletes all packs except these. Best effort: the next call retries.
+    pub(crate) async fn retain(&self, names: BTreeSet<String>) {
         let folder = self.folder.clone();
-        let _ = tokio::task::spawn_blocking(move || keep(&folder, &names)).await;
+        let _ = tokio::task::spawn_blocking(move || retain(&folder, &names)).await;
     }
 }
 
 fn read(folder: &Path, name: &str) -> Option<Vec<u8>> {
-    let most = u64::try_from(limits::LEDGER_RECORD_BYTES_MAX).unwrap_or(u64::MAX);
+    let bytes_max = u64::try_from(limits::LEDGER_RECORD_BYTES_MAX).unwrap_or(u64::MAX);
     let mut body = Vec::new();
-    let read = File::open(folder.join(name)).and_then(|file| file.take(most).read_to_end(&mut body));
+    let read = File::open(folder.join(name)).and_then(|file| file.take(bytes_max).read_to_end(&mut body));
     match read {
         Ok(_) if file_name(&body) == name => Some(body),
         Ok(_) => {
-            tracing::warn!(file = name, "a pack of the ledger is damaged; the hub is asked for it");
+            tracing::warn!(file = name, "bundle content on the volume is corrupt; requesting it from the hub");
             None
         }
         Err(error) => {
-            tracing::warn!(file = name, %error, "a pack of the ledger can't be read; the hub is asked for it");
+            tracing::warn!(
+                file = name, %error,
+                "cannot read bundle content from the volume; requesting it from the hub"
+            );
             None
         }
     }
@@ -93,42 +91,39 @@ fn read(folder: &Path, name: &str) -> Option<Vec<u8>> {
 
 fn write(folder: &Path, name: &str, body: &[u8]) -> io::Result<()> {
     if folder.join(name).exists() && read(folder, name).is_some() {
-        // It needs no room for a second time.
+        // Already stored. Skipping the write avoids needing space for a second copy.
         return File::open(folder)?.sync_all();
     }
     put(folder, name, body)
 }
 
-/// Writes a file in the place of one of its name, if there is one: afterwards it is durable, and it was never half written.
-///
-/// # Errors
-/// The disk is full or fails.
+/// Creates or replaces a file atomically and durably.
 pub(crate) fn put(folder: &Path, name: &str, body: &[u8]) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    let fresh = folder.join(FRESH);
-    let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&fresh)?;
+    let temp_path = folder.join(TEMP_FILE);
+    let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&temp_path)?;
     let written = file.write_all(body).and_then(|()| file.sync_all());
     if let Err(error) = written {
-        // So that a full disk gets back what did not fit.
-        let _ = fs::remove_file(&fresh);
+        // Free the space of the partial write, in case the disk is full.
+        let _ = fs::remove_file(&temp_path);
         return Err(error);
     }
-    fs::rename(&fresh, folder.join(name))?;
+    fs::rename(&temp_path, folder.join(name))?;
     File::open(folder)?.sync_all()?;
     // The folder itself may be new.
     folder.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
-/// Removes what lies there and is none of these.
-fn keep(folder: &Path, names: &BTreeSet<String>) {
+/// Deletes all packs except these, and any temporary file.
+fn retain(folder: &Path, names: &BTreeSet<String>) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
-        let is_ours = name.ends_with(EXTENSION) || name == FRESH;
+        let is_ours = name.ends_with(EXTENSION) || name == TEMP_FILE;
         if is_ours
             && !names.contains(&name)
             && let Err(error) = fs::remove_file(entry.path())
         {
-            tracing::debug!(file = name, %error, "a pack that nothing names stays for now");
+            tracing::debug!(file = name, %error, "cannot delete an unused pack file; will retry");
         }
     }
 }
@@ -145,11 +140,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn files_are_private_and_others_go() {
+    async fn files_are_private_and_unreferenced_packs_are_deleted() {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("packs");
         let volume = Volume::new(folder.clone());
-        assert!(volume.read(BTreeSet::new()).await.is_empty() && !folder.exists(), "made when needed");
+        assert!(volume.read(BTreeSet::new()).await.is_empty() && !folder.exists(), "the folder is created on demand");
         let (one, two) = (file_name(b"one"), file_name(b"two"));
         volume.write(one.clone(), b"one".to_vec()).await.unwrap();
         volume.write(two.clone(), b"two".to_vec()).await.unwrap();
@@ -157,16 +152,16 @@ mod tests {
             assert_eq!(fs::metadata(path).unwrap().permissions().mode() & 0o777, mode);
         }
         fs::write(folder.join("theirs"), "x").unwrap();
-        fs::write(folder.join(FRESH), "half of so").unwrap();
+        fs::write(folder.join(TEMP_FILE), "half of so").unwrap();
         let read = volume.read(set(&[&one])).await;
         assert_eq!(read, BTreeMap::from([(one.clone(), b"one".to_vec())]));
-        assert!(!folder.join(&two).exists() && !folder.join(FRESH).exists() && folder.join("theirs").exists());
-        volume.keep(BTreeSet::new()).await;
+        assert!(!folder.join(&two).exists() && !folder.join(TEMP_FILE).exists() && folder.join("theirs").exists());
+        volume.retain(BTreeSet::new()).await;
         assert!(!folder.join(&one).exists());
     }
 
     #[tokio::test]
-    async fn what_is_missing_or_damaged_is_absent() {
+    async fn missing_and_corrupt_files_are_left_out() {
         let dir = tempfile::tempdir().unwrap();
         let volume = Volume::new(dir.path().to_owned());
         let (whole, damaged, missing) = (file_name(b"one"), file_name(b"two"), file_name(b"three"));
@@ -178,11 +173,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_folder_that_takes_nothing_is_told() {
+    async fn unwritable_folder_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("packs");
         fs::write(&folder, "in the way").unwrap();
-        let refused = Volume::new(folder).write(file_name(b"one"), b"one".to_vec()).await.unwrap_err();
-        assert!(refused.message.contains("make room") && refused.reason == Reason::NoRoom, "{refused}");
+        let failure = Volume::new(folder).write(file_name(b"one"), b"one".to_vec()).await.unwrap_err();
+        assert!(failure.message.contains("free space") && failure.reason == Reason::NoRoom, "{failure}");
     }
 }

@@ -1,15 +1,17 @@
-//! Watches: a task per kind, which tells what it sees and begins anew when it is lost.
+//! Watches objects that have the owner label. One task per kind forwards events and restarts the watch when it fails.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
 use kube::api::{Api, ApiResource, DynamicObject};
 use kube::core::PartialObjectMeta;
 use kube::runtime::watcher::{self, Error as WatchError, Event};
+use parking_lot::Mutex;
+use proto_model::backoff::exponential;
 use proto_model::limits;
 use serde_json::{Value as Json, json};
 use spoke_core::port::{Depth, Failure, Kind, Live, OWNER_LABEL, Observation, Reason, Sink};
@@ -19,33 +21,32 @@ use tokio::time::Instant;
 
 use crate::cluster::Inner;
 use crate::discovery::Resource;
-use crate::failure::{self, Error, Subject, of_client, plain};
+use crate::failure::{self, Error, Subject, from_kube, new_failure};
 
-/// First wait after a watch was lost, in milliseconds; doubles each time.
+/// Initial delay after a failed watch; doubles with each attempt.
 const RETRY_MILLIS_MIN: u64 = 250;
 /// How long a streamed list may be silent.
 const SILENCE_MAX: Duration = Duration::from_millis(limits::STREAMED_LIST_SILENCE_MILLIS);
-/// A page of a list is an answer like others.
+/// A page of a list has the same timeout as any other request.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(limits::API_REQUEST_SECS_MAX);
-/// How often a watch goes on where it was although the server refuses it for now: about half a minute.
-const STUMBLES_MAX: u32 = 7;
+/// Attempts to resume a watch after transient server errors: about half a minute in total.
+const RESUME_RETRIES_MAX: u32 = 7;
 /// Retries of a paged list before it is reported. Few, because nothing is known about the kind meanwhile.
 const LIST_RETRIES_MAX: u32 = 2;
 /// How long a watch must last to reset the backoff. A server can allow every list and reject every watch.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 
-/// The watches that run.
 pub(crate) struct Watches {
     running: Mutex<BTreeMap<Kind, Running>>,
-    /// Whether the server streams initial lists; cleared by the first that does not.
+    /// Whether the server supports streamed initial lists. Cleared when it first rejects one.
     streaming: AtomicBool,
 }
 
 struct Running {
     depth: Depth,
     task: AbortHandle,
-    /// Ends a wait between two tries.
-    nudge: Arc<Notify>,
+    /// Interrupts the backoff delay.
+    retry_now: Arc<Notify>,
 }
 
 impl Drop for Running {
@@ -61,35 +62,30 @@ impl Default for Watches {
 }
 
 impl Watches {
-    fn running(&self) -> MutexGuard<'_, BTreeMap<Kind, Running>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// From now on these kinds, and no others, are watched.
+    /// Starts and stops watches so that exactly these kinds are watched.
     pub(crate) fn set(&self, inner: &Arc<Inner>, kinds: BTreeMap<Kind, Depth>, sink: &Sink) {
-        let mut running = self.running();
+        let mut running = self.running.lock();
         running.retain(|kind, watch| kinds.get(kind) == Some(&watch.depth));
         for (kind, depth) in kinds {
             running.entry(kind.clone()).or_insert_with(|| {
-                let nudge = Arc::new(Notify::new());
+                let retry_now = Arc::new(Notify::new());
                 let (inner, sink, use_pages) = (inner.clone(), sink.clone(), AtomicBool::new(false));
-                let watch = Watch { inner, kind, depth, sink, nudge: nudge.clone(), use_pages };
+                let watch = Watch { inner, kind, depth, sink, retry_now: retry_now.clone(), use_pages };
                 let task = tokio::spawn(watch.run()).abort_handle();
-                Running { depth, task, nudge }
+                Running { depth, task, retry_now }
             });
         }
     }
 
-    /// The kind is there: a watch that waits to try again need not.
-    pub(crate) fn nudge(&self, kind: &Kind) {
-        if let Some(watch) = self.running().get(kind) {
-            watch.nudge.notify_one();
+    /// Retries a failed watch immediately, because its kind is now known to exist.
+    pub(crate) fn retry_now(&self, kind: &Kind) {
+        if let Some(watch) = self.running.lock().get(kind) {
+            watch.retry_now.notify_one();
         }
     }
 
-    /// Ends all watches.
     pub(crate) fn stop(&self) {
-        self.running().clear();
+        self.running.lock().clear();
     }
 }
 
@@ -99,20 +95,19 @@ struct Watch {
     kind: Kind,
     depth: Depth,
     sink: Sink,
-    nudge: Arc<Notify>,
-    /// Set once a streamed list of this kind has failed. API servers on an old etcd answer with error 500, and some
+    retry_now: Arc<Notify>,
+    /// Set once a streamed list of this kind has failed. API servers on an old etcd respond with error 500, and some
     /// aggregated ones never send the bookmark that ends the list.
     use_pages: AtomicBool,
 }
 
-/// What a watch delivers: metadata, and the whole object where that was asked for.
+/// An object's metadata, and the whole object if the watch has that depth.
 type Item = (Json, Option<Arc<Json>>);
 
-/// Why a watch ended.
-enum End {
-    /// It restarts without reporting a failure.
-    Again,
-    /// It was lost; whether all objects had been told before.
+enum WatchEnd {
+    /// The watch restarts without reporting a failure.
+    Restart,
+    /// The watch failed. The flag is whether the initial list had completed.
     Lost(Failure, bool),
 }
 
@@ -122,36 +117,36 @@ impl Watch {
         let mut logged = None;
         loop {
             let started = Instant::now();
-            // A watch that grew old begins anew: should it have lost something without a word, it is told now.
-            let ended = tokio::time::timeout(age(), self.once()).await;
-            let (failure, listed) = match ended.unwrap_or(End::Again) {
-                End::Again => {
-                    tokio::time::sleep(wait(0, limits::WATCH_RETRY_MILLIS_MAX, None)).await;
+            // Restart old watches: the relist repairs any events that were silently lost.
+            let result = tokio::time::timeout(max_age(), self.watch_once()).await;
+            let (failure, listed) = match result.unwrap_or(WatchEnd::Restart) {
+                WatchEnd::Restart => {
+                    tokio::time::sleep(backoff(0, limits::WATCH_RETRY_MILLIS_MAX, None)).await;
                     continue;
                 }
-                End::Lost(failure, listed) => (failure, listed),
+                WatchEnd::Lost(failure, listed) => (failure, listed),
             };
             let was_stable = listed && started.elapsed() >= STABLE_AFTER;
             attempt = if was_stable { 0 } else { attempt + 1 };
             if logged.replace(failure.reason) != Some(failure.reason) || was_stable {
                 tracing::warn!(kind = %self.kind.kind, error = %failure.message, "watch failed; retrying with backoff");
             }
-            // A right that is missing is given by somebody: it is not worth a request every few seconds until then.
-            let most = match failure.reason {
+            // A missing permission needs an operator, so retrying every few seconds is pointless.
+            let max_millis = match failure.reason {
                 Reason::Forbidden => limits::WATCH_FORBIDDEN_MILLIS_MAX,
                 _ => limits::WATCH_RETRY_MILLIS_MAX,
             };
-            let wait = wait(attempt, most, failure.retry_after_millis);
+            let wait = backoff(attempt, max_millis, failure.retry_after_millis);
             (self.sink)(Observation::Lost { kind: self.kind.clone(), failure });
-            // Either is a reason to try again.
-            let _ = tokio::time::timeout(wait, self.nudge.notified()).await;
+            // Retry after the delay or when woken, whichever comes first.
+            let _ = tokio::time::timeout(wait, self.retry_now.notified()).await;
         }
     }
 
-    async fn once(&self) -> End {
+    async fn watch_once(&self) -> WatchEnd {
         let resource = match self.inner.discovery.find_served(&self.inner.api, &self.kind).await {
             Ok(resource) => resource,
-            Err(failure) => return End::Lost(failure, false),
+            Err(failure) => return WatchEnd::Lost(failure, false),
         };
         let streaming = self.inner.watches.streaming.load(Ordering::Relaxed) && !self.use_pages.load(Ordering::Relaxed);
         let mut config = watcher::Config::default().labels(OWNER_LABEL).timeout(limits::WATCH_REQUEST_SECS);
@@ -164,7 +159,7 @@ impl Watch {
             Depth::Metadata => {
                 let api: Api<PartialObjectMeta<DynamicObject>> = Api::all_with(client, &target);
                 let stream = watcher::watcher(api, config);
-                self.follow(&resource, streaming, stream, |object| (json!(object.metadata), None)).await
+                self.forward(&resource, streaming, stream, |object| (json!(object.metadata), None)).await
             }
             Depth::Whole => {
                 let api: Api<DynamicObject> = Api::all_with(client, &target);
@@ -178,32 +173,33 @@ impl Watch {
                     whole["metadata"] = metadata.clone();
                     (metadata, Some(Arc::new(whole)))
                 };
-                self.follow(&resource, streaming, watcher::watcher(api, config), whole).await
+                self.forward(&resource, streaming, watcher::watcher(api, config), whole).await
             }
         }
     }
 
-    /// Tells what a stream brings until it is lost.
-    async fn follow<K>(
+    /// Forwards the events of a stream until it fails.
+    async fn forward<K>(
         &self,
         resource: &Resource,
         streaming: bool,
         stream: impl Stream<Item = Result<Event<K>, WatchError>>,
         read: impl Fn(K) -> Item,
-    ) -> End {
+    ) -> WatchEnd {
         let mut stream = pin!(stream);
         let (mut started, mut listed) = (false, false);
-        let mut stumbles = 0;
+        let mut retries = 0;
         loop {
-            let patience = match listed {
+            let timeout = match listed {
                 true => Duration::MAX,
                 false if streaming => SILENCE_MAX,
                 false => PAGE_TIME_MAX,
             };
-            let Ok(next) = tokio::time::timeout(patience, stream.next()).await else {
+            let Ok(next) = tokio::time::timeout(timeout, stream.next()).await else {
                 if !streaming {
-                    let why = format!("the list of {} had no answer in {} s", resource.named(), patience.as_secs());
-                    return End::Lost(plain(Reason::Unreachable, why), listed);
+                    let message =
+                        format!("listing {} got no response within {} s", resource.qualified_name(), timeout.as_secs());
+                    return WatchEnd::Lost(new_failure(Reason::Unreachable, message), listed);
                 }
                 return self.fall_back_to_pages("the server stopped sending before the end of the list");
             };
@@ -217,16 +213,16 @@ impl Watch {
                     started = true;
                     // Each retry of a list repeats these events, so they are no sign of recovery.
                     if !matches!(event, Event::Init | Event::InitApply(_)) {
-                        stumbles = 0;
+                        retries = 0;
                     }
                     listed |= matches!(event, Event::InitDone);
-                    self.tell(event, &resource.kind, &read);
+                    self.emit(event, &resource.kind, &read);
                     continue;
                 }
                 Err(error) => error,
             };
             if listed && is_expired(&error) {
-                return End::Again;
+                return WatchEnd::Restart;
             }
             let failure = self.failure(&error, resource);
             if streaming && !listed {
@@ -238,26 +234,26 @@ impl Watch {
             }
             // Another version may be served in place of this one.
             if listed && failure.reason == Reason::NoSuchKind {
-                return End::Again;
+                return WatchEnd::Restart;
             }
-            // It is taken up where it broke: a server that has too much to do is not asked for all objects anew.
-            if stumbles >= retries_max(failure.reason, listed) {
-                return End::Lost(failure, listed);
+            // Resume from the last resourceVersion, to avoid a full relist on an overloaded server.
+            if retries >= retries_max(failure.reason, listed) {
+                return WatchEnd::Lost(failure, listed);
             }
-            tokio::time::sleep(wait(stumbles, limits::WATCH_RETRY_MILLIS_MAX, failure.retry_after_millis)).await;
-            stumbles += 1;
+            tokio::time::sleep(backoff(retries, limits::WATCH_RETRY_MILLIS_MAX, failure.retry_after_millis)).await;
+            retries += 1;
         }
-        End::Lost(plain(Reason::Server, format!("the watch of {} ended", resource.named())), listed)
+        WatchEnd::Lost(new_failure(Reason::Server, format!("the watch of {} ended", resource.qualified_name())), listed)
     }
 
-    fn fall_back_to_pages(&self, cause: &str) -> End {
+    fn fall_back_to_pages(&self, cause: &str) -> WatchEnd {
         tracing::info!(kind = %self.kind.kind, cause, "streamed list failed; using paged lists");
         self.use_pages.store(true, Ordering::Relaxed);
-        End::Again
+        WatchEnd::Restart
     }
 
-    /// `served`: the kind at the version at which it is watched.
-    fn tell<K>(&self, event: Event<K>, served: &Kind, read: &impl Fn(K) -> Item) {
+    /// `served` is the kind at the version that is actually watched.
+    fn emit<K>(&self, event: Event<K>, served: &Kind, read: &impl Fn(K) -> Item) {
         (self.sink)(match event {
             Event::Init => Observation::Restarted(self.kind.clone()),
             Event::InitDone => Observation::Listed(self.kind.clone()),
@@ -276,13 +272,15 @@ impl Watch {
         let error = match error {
             WatchError::InitialListFailed(error)
             | WatchError::WatchStartFailed(error)
-            | WatchError::WatchFailed(error) => of_client(error),
+            | WatchError::WatchFailed(error) => from_kube(error),
             WatchError::WatchError(status) => {
                 Error::Refused(failure::Refusal { code: status.code, status: json!(status), retry_after_secs: None })
             }
-            WatchError::NoResourceVersion => Error::Failed(plain(Reason::Server, "the answer has no resourceVersion")),
+            WatchError::NoResourceVersion => {
+                Error::Failed(new_failure(Reason::Server, "the response has no resourceVersion"))
+            }
         };
-        let subject = Subject { verb: "watch", resource: resource.named(), ..Subject::default() };
+        let subject = Subject { verb: "watch", resource: resource.qualified_name(), ..Subject::default() };
         self.inner.failed(error, &subject, resource)
     }
 }
@@ -290,7 +288,7 @@ impl Watch {
 /// Consecutive retries before a failure is reported.
 fn retries_max(reason: Reason, listed: bool) -> u32 {
     match reason {
-        Reason::Throttled | Reason::Server if listed => STUMBLES_MAX,
+        Reason::Throttled | Reason::Server if listed => RESUME_RETRIES_MAX,
         Reason::Throttled | Reason::Server => LIST_RETRIES_MAX,
         Reason::Unreachable => 1,
         _ => 0,
@@ -319,26 +317,26 @@ fn code(error: &WatchError) -> Option<u16> {
     }
 }
 
-/// What the watch would go on from is too old.
+/// The resourceVersion to resume from is too old.
 fn is_expired(error: &WatchError) -> bool {
     matches!(error, WatchError::WatchError(status) if status.code == 410)
 }
 
-/// The server does not know how to stream an initial list.
+/// The server does not support streamed initial lists.
 fn is_refused(error: &WatchError) -> bool {
     matches!(code(error), Some(400 | 422))
 }
 
-/// How long a watch goes on: ten thousand spokes that start together are not told everything together.
-fn age() -> Duration {
+/// A random lifetime for a watch, so that spokes that start together do not relist together.
+fn max_age() -> Duration {
     Duration::from_millis(rand::random_range(limits::WATCH_AGE_MILLIS_MAX / 2..=limits::WATCH_AGE_MILLIS_MAX))
 }
 
-/// Exponential with full jitter, so that many watches do not come back at once.
-fn wait(attempt: u32, most_millis: u64, asked_millis: Option<u64>) -> Duration {
-    let most = RETRY_MILLIS_MIN.saturating_mul(1 << attempt.min(12)).min(most_millis);
-    let jittered = rand::random_range(most / 2..=most);
-    Duration::from_millis(jittered.max(asked_millis.unwrap_or(0)))
+/// Exponential backoff with jitter, so that watches do not all retry at once. Never shorter than Retry-After.
+fn backoff(attempt: u32, max_millis: u64, retry_after_millis: Option<u64>) -> Duration {
+    let ceiling = exponential(RETRY_MILLIS_MIN, attempt.min(12), max_millis);
+    let jittered = rand::random_range(ceiling / 2..=ceiling);
+    Duration::from_millis(jittered.max(retry_after_millis.unwrap_or(0)))
 }
 
 #[cfg(test)]
@@ -360,9 +358,9 @@ mod tests {
         json!({"kind": "APIResourceList", "groupVersion": "v1", "resources": [kind]})
     }
 
-    /// An API server with one kind, no objects of it and nothing to tell.
-    async fn answer(request: Request<Body>) -> Result<Response<Body>, Infallible> {
-        let answer = match request.uri().query() {
+    /// An API server with one kind, no objects and no events.
+    async fn empty_server(request: Request<Body>) -> Result<Response<Body>, Infallible> {
+        let body = match request.uri().query() {
             None => kinds(),
             Some(query) if query.contains("sendInitialEvents=true") => {
                 assert!(query.contains(&format!("timeoutSeconds={}", limits::WATCH_REQUEST_SECS)), "{query}");
@@ -371,12 +369,12 @@ mod tests {
             }
             Some(_) => std::future::pending().await,
         };
-        Ok(Response::new(Body::from(format!("{answer}\n").into_bytes())))
+        Ok(Response::new(Body::from(format!("{body}\n").into_bytes())))
     }
 
-    /// The same, which never says that a streamed list is whole; a page of a list is.
-    async fn answer_without_end(request: Request<Body>) -> Result<Response<Body>, Infallible> {
-        let answer = match request.uri().query() {
+    /// Like [`empty_server`], but streamed lists never complete. Paged lists do.
+    async fn server_without_streaming(request: Request<Body>) -> Result<Response<Body>, Infallible> {
+        let body = match request.uri().query() {
             None => kinds(),
             Some(query) if !query.contains("watch=true") => {
                 json!({"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1",
@@ -384,25 +382,26 @@ mod tests {
             }
             Some(_) => std::future::pending().await,
         };
-        Ok(Response::new(Body::from(answer.to_string().into_bytes())))
+        Ok(Response::new(Body::from(body.to_string().into_bytes())))
     }
 
-    /// Watches ConfigMaps at a server; when was told what.
+    /// Watches ConfigMaps and returns the observations with their times.
     fn watched(client: Client) -> (Arc<Inner>, Kind, mpsc::UnboundedReceiver<(Instant, Observation)>) {
         let inner = Arc::new(Inner::new(client, std::path::PathBuf::new()));
-        let (sender, told) = mpsc::unbounded_channel();
+        let (sender, observations) = mpsc::unbounded_channel();
         let sink: Sink = Arc::new(move |seen| drop(sender.send((Instant::now(), seen))));
         let maps = Kind { kind: GroupKind::of("v1", "ConfigMap"), version: "v1".into() };
         inner.watches.set(&inner, BTreeMap::from([(maps.clone(), Depth::Metadata)]), &sink);
-        (inner, maps, told)
+        (inner, maps, observations)
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_streamed_list_without_an_end_is_asked_for_by_pages() {
+    async fn incomplete_streamed_list_falls_back_to_pages() {
         let start = Instant::now();
-        let (inner, maps, mut told) = watched(Client::new(tower::service_fn(answer_without_end), "default"));
+        let (inner, maps, mut observations) =
+            watched(Client::new(tower::service_fn(server_without_streaming), "default"));
         loop {
-            let (at, seen) = told.recv().await.unwrap();
+            let (at, seen) = observations.recv().await.unwrap();
             if seen == Observation::Listed(maps.clone()) {
                 assert!(at.duration_since(start) < SILENCE_MAX * 2);
                 break;
@@ -413,7 +412,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_list_that_is_never_answered_is_asked_for_again() {
+    async fn list_without_response_is_retried() {
         let lists = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&lists);
         let server = move |request: Request<Body>| {
@@ -426,7 +425,7 @@ mod tests {
                 std::future::pending().await
             }
         };
-        let (inner, _, _told) = watched(Client::new(tower::service_fn(server), "default"));
+        let (inner, _, _observations) = watched(Client::new(tower::service_fn(server), "default"));
         inner.watches.streaming.store(false, Ordering::Relaxed);
         tokio::time::sleep(PAGE_TIME_MAX * 10).await;
         assert!(lists.load(Ordering::Relaxed) > 2);
@@ -434,41 +433,41 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_that_grew_old_begins_anew() {
+    async fn old_watch_is_restarted() {
         let start = Instant::now();
-        let (inner, maps, mut told) = watched(Client::new(tower::service_fn(answer), "default"));
-        for begun in 0..3 {
-            let (at, seen) = told.recv().await.unwrap();
+        let (inner, maps, mut observations) = watched(Client::new(tower::service_fn(empty_server), "default"));
+        for restarts in 0..3 {
+            let (at, seen) = observations.recv().await.unwrap();
             assert_eq!(seen, Observation::Restarted(maps.clone()));
-            assert_eq!(told.recv().await.unwrap().1, Observation::Listed(maps.clone()));
+            assert_eq!(observations.recv().await.unwrap().1, Observation::Listed(maps.clone()));
             let age = u64::try_from(at.duration_since(start).as_millis()).unwrap();
-            let (least, most) = (limits::WATCH_AGE_MILLIS_MAX / 2, limits::WATCH_AGE_MILLIS_MAX + 1_000);
-            assert!((begun * least..=begun * most).contains(&age), "{age}");
+            let (min_millis, max_millis) = (limits::WATCH_AGE_MILLIS_MAX / 2, limits::WATCH_AGE_MILLIS_MAX + 1_000);
+            assert!((restarts * min_millis..=restarts * max_millis).contains(&age), "{age}");
         }
         inner.watches.stop();
     }
 
-    /// The same, which lets nobody watch.
-    async fn refuse(request: Request<Body>) -> Result<Response<Body>, Infallible> {
-        let (code, answer) = match request.uri().query() {
+    /// An API server that forbids every list and watch.
+    async fn forbidding_server(request: Request<Body>) -> Result<Response<Body>, Infallible> {
+        let (code, body) = match request.uri().query() {
             None => (200, kinds()),
             Some(_) => (403, json!({"kind": "Status", "status": "Failure", "reason": "Forbidden", "code": 403})),
         };
-        let mut response = Response::new(Body::from(answer.to_string().into_bytes()));
+        let mut response = Response::new(Body::from(body.to_string().into_bytes()));
         *response.status_mut() = http::StatusCode::from_u16(code).unwrap();
         Ok(response)
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_without_the_right_is_tried_ever_more_slowly() {
-        let (inner, _, mut told) = watched(Client::new(tower::service_fn(refuse), "default"));
+    async fn forbidden_watch_backs_off_for_longer() {
+        let (inner, _, mut observations) = watched(Client::new(tower::service_fn(forbidding_server), "default"));
         tokio::time::sleep(Duration::from_secs(4 * 3600)).await;
-        let mut tries = 0;
-        while let Ok((_, seen)) = told.try_recv() {
-            tries +=
+        let mut attempts = 0;
+        while let Ok((_, seen)) = observations.try_recv() {
+            attempts +=
                 u32::from(matches!(seen, Observation::Lost { failure, .. } if failure.reason == Reason::Forbidden));
         }
-        assert!((24..=60).contains(&tries), "{tries} tries in four hours");
+        assert!((24..=60).contains(&attempts), "{attempts} tries in four hours");
         inner.watches.stop();
     }
 
@@ -485,7 +484,7 @@ mod tests {
             let (counter, body) = (Arc::clone(&counter), body.clone());
             async move {
                 if !request.uri().query().is_some_and(|query| query.contains(pattern)) {
-                    return answer_without_end(request).await;
+                    return server_without_streaming(request).await;
                 }
                 counter.fetch_add(1, Ordering::Relaxed);
                 // Lets the paused clock advance even if the watch retries without a delay.
@@ -493,10 +492,10 @@ mod tests {
                 Ok(Response::builder().status(code).body(Body::from(body.into_bytes())).unwrap())
             }
         };
-        let (inner, _, mut told) = watched(Client::new(tower::service_fn(server), "default"));
+        let (inner, _, mut receiver) = watched(Client::new(tower::service_fn(server), "default"));
         tokio::time::sleep(Duration::from_secs(600)).await;
         inner.watches.stop();
-        let observations = std::iter::from_fn(|| told.try_recv().ok()).map(|(_, seen)| seen).collect();
+        let observations = std::iter::from_fn(|| receiver.try_recv().ok()).map(|(_, seen)| seen).collect();
         (requests.load(Ordering::Relaxed), observations)
     }
 

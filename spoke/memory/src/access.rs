@@ -1,4 +1,4 @@
-//! What tests and tools may look at.
+//! Read-only accessors of the in-memory cluster, for tests and tools.
 
 use proto_model::Identity;
 use serde_json::Value as Json;
@@ -13,21 +13,20 @@ impl State {
         self.objects.get(identity).map(Stored::json)
     }
 
-    /// Identities of all objects, in order.
     pub fn identities(&self) -> impl Iterator<Item = &Identity> {
         self.objects.keys()
     }
 
-    /// Whether an object carries the owner label.
+    /// Whether an object has the owner label.
     #[must_use]
     pub fn is_owned(&self, identity: &Identity) -> bool {
         self.objects.get(identity).is_some_and(|stored| stored.labelled)
     }
 
-    /// All live objects of a kind that carry the owner label, by their metadata.
+    /// The metadata of all objects of a kind that have the owner label.
     ///
     /// # Errors
-    /// The kind is not served, or the server does not answer.
+    /// The kind is not served, or the server is unreachable.
     pub fn owned(&self, kind: &Kind) -> Result<Vec<Live>, Failure> {
         if !self.reachable {
             return Err(crate::fault::unreachable());

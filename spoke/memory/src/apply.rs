@@ -1,4 +1,4 @@
-//! Server-side apply, and writes of other clients.
+//! Simulates server-side apply, and creates, updates and deletes by other clients.
 
 use proto_model::{Identity, object};
 use serde_json::{Value as Json, json};
@@ -11,7 +11,7 @@ use crate::merge::{compare, fields_of, merge, prune};
 use crate::resolve::Resolved;
 use crate::state::{State, Stored, fail, is_deleting, live, time};
 
-/// Metadata that nobody owns: the server's own, and what names the object.
+/// Metadata without a field manager: fields that the server sets, and the object's name and namespace.
 const UNOWNED: [&str; 10] = [
     "creationTimestamp",
     "deletionGracePeriodSeconds",
@@ -29,18 +29,18 @@ impl State {
     /// Server-side apply, with force.
     pub(crate) fn apply(&mut self, manifest: &Json, manager: &str, dry_run: bool, now: u64) -> Result<Live, Failure> {
         let (resolved, identity) = self.target(manifest)?;
-        self.hinder(if dry_run { Verb::DryRun } else { Verb::Apply }, &identity)?;
+        self.check_faults(if dry_run { Verb::DryRun } else { Verb::Apply }, &identity)?;
         let wanted = owned_part(&resolved, manifest);
         let set = resolved
             .check_types(manifest)
-            .and_then(|()| set_of(&resolved, &wanted))
-            .map_err(|why| untyped(manifest, &identity, &why))?;
+            .and_then(|()| field_set(&resolved, &wanted))
+            .map_err(|reason| type_error(manifest, &identity, &reason))?;
         let old = self.objects.get(&identity).map(Stored::json);
         preconditions(&resolved, manifest, &identity, old.as_ref())?;
         let mut managers = old.as_ref().map(Managers::read).unwrap_or_default();
         let mut new = match &old {
             None => {
-                self.namespace_takes(&resolved, &identity)?;
+                self.check_namespace(&resolved, &identity)?;
                 wanted
             }
             Some(old) => merged(&resolved, old, &wanted, &managers, manager, &set),
@@ -52,7 +52,7 @@ impl State {
         }
         let api_version = manifest["apiVersion"].as_str().unwrap_or_default();
         managers.set(manager, "Apply", api_version, set, &time(now));
-        self.finish(&resolved, &identity, old.as_ref(), &mut new, &managers, now)?;
+        self.admit(&resolved, &identity, old.as_ref(), &mut new, &managers, now)?;
         let unchanged = old.as_ref() == Some(&new);
         let stored = match (dry_run, unchanged, self.objects.get(&identity)) {
             (false, false, _) => self.put(&resolved, &identity, old.as_ref(), new, now),
@@ -62,32 +62,31 @@ impl State {
         Ok(live(&resolved.kind, &stored, true).with_status(resolved.status))
     }
 
-    /// Makes an object as another client would, with operation Update.
+    /// Creates an object as another client would, with the operation `Update`.
     ///
     /// # Errors
-    /// The object is refused, exists, or its kind or namespace is missing.
+    /// The object is invalid or already exists, or its kind or namespace is missing.
     pub fn create(&mut self, manifest: &Json, manager: &str, now_millis: u64) -> Result<Live, Failure> {
         let (resolved, identity) = self.target(manifest)?;
         if self.objects.contains_key(&identity) {
-            let message = format!("{} {:?} already exists", resolved.named(), identity.name);
+            let message = format!("{} {:?} already exists", resolved.qualified_name(), identity.name);
             return Err(fail(Reason::Conflict, message));
         }
-        self.namespace_takes(&resolved, &identity)?;
+        self.check_namespace(&resolved, &identity)?;
         let mut new = owned_part(&resolved, manifest);
         let mut managers = Managers::default();
         let api_version = manifest["apiVersion"].as_str().unwrap_or_default();
-        let set = set_of(&resolved, &new).unwrap_or_default();
+        let set = field_set(&resolved, &new).unwrap_or_default();
         managers.set(manager, "Update", api_version, set, &time(now_millis));
-        self.finish(&resolved, &identity, None, &mut new, &managers, now_millis)?;
+        self.admit(&resolved, &identity, None, &mut new, &managers, now_millis)?;
         let stored = self.put(&resolved, &identity, None, new, now_millis);
         Ok(live(&resolved.kind, &stored, true))
     }
 
-    /// Changes an object as another client would: what it changes becomes its own, and is taken
-    /// from whoever owned it.
+    /// Updates an object as another client would: `manager` takes ownership of the fields that it changes.
     ///
     /// # Errors
-    /// There is no such object, or the change is refused.
+    /// The object does not exist, or the change is invalid.
     pub fn edit(
         &mut self,
         identity: &Identity,
@@ -106,7 +105,7 @@ impl State {
         now_millis: u64,
     ) -> Result<Live, Failure> {
         let Some(old) = self.objects.get(identity).map(Stored::json) else {
-            return Err(fail(Reason::Invalid, format!("there is no {identity}")));
+            return Err(fail(Reason::Invalid, format!("{identity} not found")));
         };
         let resolved = self.resolve(&kind_of(&old))?;
         let mut edited = old.clone();
@@ -116,7 +115,7 @@ impl State {
         let changes = compare(resolved.schema(), &owned_part_and_status(&old), &new);
         let api_version = old["apiVersion"].as_str().unwrap_or_default();
         managers.edited(editor, api_version, &changes, &time(now_millis));
-        self.finish(&resolved, identity, Some(&old), &mut new, &managers, now_millis)?;
+        self.admit(&resolved, identity, Some(&old), &mut new, &managers, now_millis)?;
         if let Some(status) = edited.get("status") {
             new["status"] = status.clone();
         }
@@ -131,23 +130,23 @@ impl State {
         Ok(live(&resolved.kind, &stored, true))
     }
 
-    /// Deletes an object as another client would; `false` where there is none.
+    /// Deletes an object as another client would. Returns whether it existed.
     pub fn remove(&mut self, identity: &Identity, now_millis: u64) -> bool {
-        let there = self.objects.contains_key(identity);
+        let existed = self.objects.contains_key(identity);
         self.mark_deleted(identity, now_millis);
-        there
+        existed
     }
 
     fn target(&self, manifest: &Json) -> Result<(Resolved, Identity), Failure> {
         let identity =
-            object::identity(manifest).map_err(|why| fail(Reason::Invalid, format!("the manifest {why}")))?;
+            object::identity(manifest).map_err(|reason| fail(Reason::Invalid, format!("the manifest {reason}")))?;
         let resolved = self.resolve(&kind_of(manifest))?;
         let identity = resolved.scoped(&identity)?;
         Ok((resolved, identity))
     }
 
-    /// Completes a new state of an object as the server does, and refuses a bad one.
-    fn finish(
+    /// Sets the server's metadata and defaults on the new version of an object, and validates it.
+    fn admit(
         &self,
         resolved: &Resolved,
         identity: &Identity,
@@ -176,17 +175,17 @@ impl State {
                 }
             }
         }
-        resolved.fill(new, self.revision);
-        let refuse = |why: String| {
+        resolved.set_defaults(new, self.revision);
+        let invalid = |reason: String| {
             let kind = &identity.kind;
-            fail(Reason::Invalid, format!("{kind} {:?} is invalid: {why}", identity.name))
+            fail(Reason::Invalid, format!("{kind} {:?} is invalid: {reason}", identity.name))
         };
-        resolved.check(old, new).map_err(refuse)?;
+        resolved.check(old, new).map_err(invalid)?;
         if let Some(old) = old.filter(|old| is_deleting(old)) {
             let finalizers = |object: &Json| object["metadata"]["finalizers"].as_array().cloned().unwrap_or_default();
             let before = finalizers(old);
             if finalizers(new).iter().any(|name| !before.contains(name)) {
-                return Err(refuse(
+                return Err(invalid(
                     "metadata.finalizers: Forbidden: no new finalizers can be added if the object is being deleted"
                         .into(),
                 ));
@@ -202,17 +201,17 @@ impl State {
     }
 
     fn put(&mut self, resolved: &Resolved, identity: &Identity, old: Option<&Json>, new: Json, now: u64) -> Stored {
-        let respecified = old.is_none_or(|old| desired(old) != desired(&new));
-        let definition = resolved.kind.kind.is("apiextensions.k8s.io", "CustomResourceDefinition");
-        let stored = self.commit(identity, new, respecified, now);
-        if definition && old.is_some() {
-            self.learn(identity);
+        let spec_changed = old.is_none_or(|old| desired(old) != desired(&new));
+        let is_crd = resolved.kind.kind.is("apiextensions.k8s.io", "CustomResourceDefinition");
+        let stored = self.commit(identity, new, spec_changed, now);
+        if is_crd && old.is_some() {
+            self.register_crd(identity);
         }
         stored
     }
 }
 
-/// The object after an apply: merged, and without what this manager alone owned and now drops.
+/// Merges an apply into the live object, and removes omitted fields that only this manager owned.
 fn merged(resolved: &Resolved, old: &Json, wanted: &Json, managers: &Managers, manager: &str, set: &Fields) -> Json {
     let schema = resolved.schema();
     let mut new = merge(schema, &owned_part(resolved, old), wanted);
@@ -238,7 +237,7 @@ fn preconditions(resolved: &Resolved, manifest: &Json, identity: &Identity, old:
         if old.is_none_or(|old| old["metadata"][key] != *wanted) {
             let message = format!(
                 "Operation cannot be fulfilled on {} {:?}: the object has been modified ({key} differs); read it again",
-                resolved.named(),
+                resolved.qualified_name(),
                 identity.name
             );
             return Err(fail(Reason::Conflict, message));
@@ -247,8 +246,8 @@ fn preconditions(resolved: &Resolved, manifest: &Json, identity: &Identity, old:
     Ok(())
 }
 
-/// The fields that a manifest sets, but for those that say what it is of.
-fn set_of(resolved: &Resolved, part: &Json) -> Result<Fields, String> {
+/// The fields that a manifest sets, except apiVersion and kind.
+fn field_set(resolved: &Resolved, part: &Json) -> Result<Fields, String> {
     let mut set = fields_of(resolved.schema(), part, "")?;
     for key in ["apiVersion", "kind"] {
         set.children.remove(&Elem::Field(key.into()));
@@ -256,8 +255,8 @@ fn set_of(resolved: &Resolved, part: &Json) -> Result<Fields, String> {
     Ok(set)
 }
 
-/// What managers may own of an object: all but the server's metadata, and but status where that
-/// has a door of its own.
+/// The part of an object that managers can own. It excludes the server's metadata, and the status if that is a
+/// subresource.
 fn owned_part(resolved: &Resolved, object: &Json) -> Json {
     let mut part = owned_part_and_status(object);
     if resolved.status
@@ -288,7 +287,7 @@ fn drop_nulls(value: &mut Json) {
     }
 }
 
-/// What counts for `metadata.generation`: all but metadata and status.
+/// The part of an object whose changes increment `metadata.generation`: everything except metadata and status.
 fn desired(object: &Json) -> Json {
     let mut part = object.clone();
     if let Some(map) = part.as_object_mut() {
@@ -298,9 +297,9 @@ fn desired(object: &Json) -> Json {
     part
 }
 
-fn untyped(manifest: &Json, identity: &Identity, why: &str) -> Failure {
+fn type_error(manifest: &Json, identity: &Identity, reason: &str) -> Failure {
     let message = format!(
-        "failed to create typed patch object ({}/{}; {}, Kind={}): {why}",
+        "failed to create typed patch object ({}/{}; {}, Kind={}): {reason}",
         identity.namespace,
         identity.name,
         manifest["apiVersion"].as_str().unwrap_or_default(),
@@ -309,7 +308,6 @@ fn untyped(manifest: &Json, identity: &Identity, why: &str) -> Failure {
     fail(Reason::Invalid, message)
 }
 
-/// Kind and version of a manifest.
 pub(crate) fn kind_of(manifest: &Json) -> Kind {
     let api_version = manifest["apiVersion"].as_str().unwrap_or_default();
     let kind = manifest["kind"].as_str().unwrap_or_default();

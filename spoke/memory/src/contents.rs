@@ -1,4 +1,4 @@
-//! What a namespace holds, or what is of a defined kind.
+//! Lists the objects in a namespace, or the custom resources of a CRD, before it is deleted.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,13 +11,12 @@ use crate::fault::Verb;
 use crate::state::State;
 
 impl State {
-    /// Looks through a namespace, or through the objects of a definition, as an API server would be
-    /// asked: a kind at a time.
+    /// Lists one kind at a time, as against a real API server, so that faults can affect single kinds.
     pub(crate) fn contents(&mut self, of: &Identity, inventoried: &Arc<BTreeSet<String>>) -> Result<Outcome, Failure> {
-        self.hinder(Verb::Contents, of)?;
+        self.check_faults(Verb::Contents, of)?;
         let is_namespace = of.kind.is("", "Namespace");
         let defined =
-            self.customs.values().find(|custom| format!("{}.{}", custom.plural, custom.kind.group) == of.name);
+            self.custom_kinds.values().find(|custom| format!("{}.{}", custom.plural, custom.kind.group) == of.name);
         let defined = defined.map(|custom| custom.kind.clone());
         let kinds: Vec<GroupKind> = if is_namespace {
             let namespaced = |kind: &Kind| self.resolve(kind).is_ok_and(|resolved| resolved.namespaced);
@@ -29,7 +28,7 @@ impl State {
         for kind in kinds {
             let namespace = if is_namespace { of.name.clone() } else { String::new() };
             let all = Identity { kind: kind.clone(), namespace: namespace.clone(), name: String::new() };
-            if let Err(failure) = self.hinder(Verb::List, &all) {
+            if let Err(failure) = self.check_faults(Verb::List, &all) {
                 survey.cannot_list(kind, failure.message);
                 continue;
             }

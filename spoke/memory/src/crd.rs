@@ -1,4 +1,4 @@
-//! Custom kinds: what a CustomResourceDefinition declares, and how its schema is enforced.
+//! Parses CustomResourceDefinitions, and prunes, defaults and validates custom resources against their schemas.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,20 +6,16 @@ use std::sync::Arc;
 use proto_model::GroupKind;
 use serde_json::{Map, Value as Json};
 
-/// A custom kind, as its definition declares it.
+/// A custom kind, as its CRD declares it.
 #[derive(Clone, Debug)]
 pub(crate) struct Custom {
-    /// Group and kind.
     pub(crate) kind: GroupKind,
-    /// Plural, as in messages and paths.
     pub(crate) plural: String,
-    /// Whether its objects live in namespaces.
     pub(crate) namespaced: bool,
     /// Served versions.
     pub(crate) versions: BTreeMap<String, Version>,
 }
 
-/// One served version of a custom kind.
 #[derive(Clone, Debug)]
 pub(crate) struct Version {
     /// Its `openAPIV3Schema`.
@@ -29,7 +25,7 @@ pub(crate) struct Version {
 }
 
 impl Custom {
-    /// Reads a definition; `None` where it declares nothing usable.
+    /// Parses a CRD. Returns `None` if a required field is missing.
     pub(crate) fn read(definition: &Json) -> Option<Self> {
         let spec = definition.get("spec")?;
         let text = |pointer: &str| spec.pointer(pointer).and_then(Json::as_str).map(str::to_owned);
@@ -53,12 +49,12 @@ impl Custom {
     }
 }
 
-/// Drops what the schema does not declare and fills in its defaults.
-pub(crate) fn shape(schema: &Json, object: &mut Json) {
+/// Prunes fields that the schema does not declare and sets its defaults.
+pub(crate) fn prune_and_default(schema: &Json, object: &mut Json) {
     if let Some(map) = object.as_object_mut() {
         let kept: Vec<(String, Json)> =
             ["apiVersion", "kind", "metadata"].iter().filter_map(|key| map.remove_entry(*key)).collect();
-        shape_value(schema, object);
+        prune_and_default_value(schema, object);
         if let Some(map) = object.as_object_mut() {
             map.extend(kept);
         }
@@ -69,7 +65,7 @@ fn flag(schema: &Json, key: &str) -> bool {
     schema.get(key) == Some(&Json::Bool(true))
 }
 
-fn shape_value(schema: &Json, value: &mut Json) {
+fn prune_and_default_value(schema: &Json, value: &mut Json) {
     match value {
         Json::Object(map) => {
             let none = Map::new();
@@ -77,37 +73,36 @@ fn shape_value(schema: &Json, value: &mut Json) {
             let extra = schema.get("additionalProperties");
             let open = flag(schema, "x-kubernetes-preserve-unknown-fields") || extra.is_some();
             map.retain(|name, _| open || properties.contains_key(name));
-            for (name, below) in properties {
-                if let Some(default) = below.get("default") {
+            for (name, child) in properties {
+                if let Some(default) = child.get("default") {
                     map.entry(name.clone()).or_insert_with(|| default.clone());
                 }
             }
             for (name, value) in map.iter_mut() {
-                if let Some(below) = properties.get(name).or_else(|| extra.filter(|e| e.is_object())) {
-                    shape_value(below, value);
+                if let Some(child) = properties.get(name).or_else(|| extra.filter(|e| e.is_object())) {
+                    prune_and_default_value(child, value);
                 }
             }
         }
         Json::Array(items) => {
-            if let Some(below) = schema.get("items") {
-                items.iter_mut().for_each(|item| shape_value(below, item));
+            if let Some(child) = schema.get("items") {
+                items.iter_mut().for_each(|item| prune_and_default_value(child, item));
             }
         }
         _ => {}
     }
 }
 
-/// Refuses what an apply may not say: fields that the schema does not declare, and values of
-/// another type.
-pub(crate) fn undeclared(schema: &Json, value: &Json, at: &str) -> Result<(), String> {
-    let wanted = schema.get("type").and_then(Json::as_str).unwrap_or_default();
+/// The type check of server-side apply: rejects undeclared fields and values of the wrong type.
+pub(crate) fn check_types(schema: &Json, value: &Json, at: &str) -> Result<(), String> {
+    let expected = schema.get("type").and_then(Json::as_str).unwrap_or_default();
     let fits = flag(schema, "x-kubernetes-int-or-string")
         || value.is_null()
         || at.is_empty()
-        || is_type(wanted, value)
-        || wanted == "integer" && value.is_number();
+        || is_type(expected, value)
+        || expected == "integer" && value.is_number();
     if !fits {
-        return Err(format!("{at}: expected {wanted}"));
+        return Err(format!("{at}: expected {expected}"));
     }
     match value {
         Json::Object(map) => {
@@ -119,9 +114,9 @@ pub(crate) fn undeclared(schema: &Json, value: &Json, at: &str) -> Result<(), St
                 if at.is_empty() && matches!(name.as_str(), "apiVersion" | "kind" | "metadata") {
                     continue;
                 }
-                let below = schema.get("properties").and_then(|p| p.get(name));
-                match below.or_else(|| extra.filter(|e| e.is_object())) {
-                    Some(below) => undeclared(below, value, &format!("{at}.{name}"))?,
+                let child = schema.get("properties").and_then(|p| p.get(name));
+                match child.or_else(|| extra.filter(|e| e.is_object())) {
+                    Some(child) => check_types(child, value, &format!("{at}.{name}"))?,
                     None if open => {}
                     None => return Err(format!("{at}.{name}: field not declared in schema")),
                 }
@@ -129,26 +124,26 @@ pub(crate) fn undeclared(schema: &Json, value: &Json, at: &str) -> Result<(), St
             Ok(())
         }
         Json::Array(items) => {
-            let Some(below) = schema.get("items") else {
+            let Some(child) = schema.get("items") else {
                 return Ok(());
             };
-            items.iter().try_for_each(|item| undeclared(below, item, &format!("{at}[]")))
+            items.iter().try_for_each(|item| check_types(child, item, &format!("{at}[]")))
         }
         _ => Ok(()),
     }
 }
 
-/// Refuses a value that its schema does not allow; the field and why.
+/// Validates a value against its schema. The error names the field.
 pub(crate) fn check(schema: &Json, value: &Json, at: &str) -> Result<(), String> {
     let shown = if at.is_empty() { "<root>" } else { at };
     if value.is_null() && flag(schema, "nullable") {
         return Ok(());
     }
-    if let Some(wanted) = schema.get("type").and_then(Json::as_str)
-        && !is_type(wanted, value)
+    if let Some(expected) = schema.get("type").and_then(Json::as_str)
+        && !is_type(expected, value)
         && !flag(schema, "x-kubernetes-int-or-string")
     {
-        return Err(format!("{shown}: Invalid value: {shown} in body must be of type {wanted}"));
+        return Err(format!("{shown}: Invalid value: {shown} in body must be of type {expected}"));
     }
     if let Some(allowed) = schema.get("enum").and_then(Json::as_array)
         && !allowed.contains(value)
@@ -168,19 +163,19 @@ pub(crate) fn check(schema: &Json, value: &Json, at: &str) -> Result<(), String>
                 }
             }
             for (name, value) in map {
-                let below = schema.get("properties").and_then(|p| p.get(name));
-                let below = below.or_else(|| schema.get("additionalProperties").filter(|a| a.is_object()));
-                if let Some(below) = below {
-                    check(below, value, &join(name))?;
+                let child = schema.get("properties").and_then(|p| p.get(name));
+                let child = child.or_else(|| schema.get("additionalProperties").filter(|a| a.is_object()));
+                if let Some(child) = child {
+                    check(child, value, &join(name))?;
                 }
             }
             Ok(())
         }
         Json::Array(items) => {
-            let Some(below) = schema.get("items") else {
+            let Some(child) = schema.get("items") else {
                 return Ok(());
             };
-            items.iter().enumerate().try_for_each(|(n, item)| check(below, item, &format!("{at}[{n}]")))
+            items.iter().enumerate().try_for_each(|(n, item)| check(child, item, &format!("{at}[{n}]")))
         }
         _ => Ok(()),
     }
@@ -205,8 +200,8 @@ fn bounds(schema: &Json, value: &Json, at: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn is_type(wanted: &str, value: &Json) -> bool {
-    match wanted {
+fn is_type(expected: &str, value: &Json) -> bool {
+    match expected {
         "object" => value.is_object(),
         "array" => value.is_array(),
         "string" => value.is_string(),

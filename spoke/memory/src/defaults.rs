@@ -1,4 +1,4 @@
-//! What API servers fill in: a useful part of the defaults of built-in kinds.
+//! Sets the most common API server defaults on built-in kinds.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -6,13 +6,12 @@ use serde_json::{Map, Value as Json, json};
 
 use crate::validate;
 
-/// Fills in the defaults of a built-in kind. Filling in twice changes nothing. `rank` tells
-/// addresses apart.
-pub(crate) fn fill(kind: &str, object: &mut Json, rank: u64) {
+/// Sets the defaults of a built-in kind. Idempotent. `revision` is used to allocate distinct cluster IPs.
+pub(crate) fn set_defaults(kind: &str, object: &mut Json, revision: u64) {
     match kind {
         "Namespace" => namespace(object),
         "Secret" => secret(object),
-        "Service" => service(object, rank),
+        "Service" => service(object, revision),
         "Deployment" => {
             set(object, "/spec", "replicas", json!(1));
             set(object, "/spec", "revisionHistoryLimit", json!(10));
@@ -70,7 +69,7 @@ fn map_at<'v>(object: &'v mut Json, pointer: &str) -> Option<&'v mut Map<String,
     object.pointer_mut(pointer)?.as_object_mut()
 }
 
-/// Sets a field of the map at `pointer` where the map exists and the field does not.
+/// Sets a field of the map at `pointer` if the map exists and the field does not.
 fn set(object: &mut Json, pointer: &str, key: &str, value: Json) {
     if let Some(map) = map_at(object, pointer) {
         map.entry(key).or_insert(value);
@@ -100,7 +99,7 @@ fn namespace(object: &mut Json) {
     set(object, "", "status", json!({"phase": "Active"}));
 }
 
-/// `data` loses its line feeds; `stringData` is written into it and not kept.
+/// Removes line breaks from `data`, and moves `stringData` into it.
 fn secret(object: &mut Json) {
     set(object, "", "type", json!("Opaque"));
     let Some(map) = object.as_object_mut() else {
@@ -123,13 +122,13 @@ fn secret(object: &mut Json) {
     }
 }
 
-fn service(object: &mut Json, rank: u64) {
+fn service(object: &mut Json, revision: u64) {
     set(object, "", "status", json!({"loadBalancer": {}}));
     set(object, "/spec", "type", json!("ClusterIP"));
     set(object, "/spec", "sessionAffinity", json!("None"));
     let kind = object.pointer("/spec/type").and_then(Json::as_str).unwrap_or_default().to_owned();
     if kind != "ExternalName" {
-        let address = format!("10.{}.{}.{}", 64 + (rank >> 16) % 64, (rank >> 8) % 256, rank % 256);
+        let address = format!("10.{}.{}.{}", 64 + (revision >> 16) % 64, (revision >> 8) % 256, revision % 256);
         set(object, "/spec", "clusterIP", json!(address));
         let address = object.pointer("/spec/clusterIP").cloned().unwrap_or_default();
         set(object, "/spec", "clusterIPs", json!([address]));

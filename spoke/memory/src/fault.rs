@@ -1,52 +1,42 @@
-//! Faults that tests put into a cluster.
+//! Fault injection for tests: failing requests, stuck workloads and an unreachable API server.
 
 use proto_model::{GroupKind, Identity};
 use spoke_core::port::{Failure, Reason};
 
 use crate::state::{Script, State, fail};
 
-/// What a request does.
+/// The type of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
-    /// Asks whether a kind exists.
     Discover,
-    /// Reads an object.
     Get,
-    /// Applies an object.
     Apply,
-    /// Asks what an apply would do.
+    /// A dry-run apply.
     DryRun,
-    /// Deletes an object.
     Delete,
-    /// Changes an object by a merge patch.
+    /// A JSON merge patch.
     Patch,
-    /// Makes a namespace.
+    /// Creating a namespace if it is missing.
     Namespace,
-    /// Looks through a namespace or the objects of a definition.
+    /// Listing the contents of a namespace or CRD.
     Contents,
-    /// Lists a kind.
     List,
 }
 
-/// Requests that fail. What is `None` or empty fits everything.
+/// Makes matching requests fail. A filter that is `None` or empty matches everything.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// Which requests.
     pub verbs: Vec<Verb>,
-    /// Of objects of this kind.
     pub kind: Option<GroupKind>,
-    /// Of objects in this namespace.
     pub namespace: Option<String>,
-    /// Of objects of this name.
     pub name: Option<String>,
-    /// How often; for ever where it is `None`.
+    /// How many requests fail; unlimited if `None`.
     pub times: Option<u32>,
-    /// What the request answers.
     pub failure: Failure,
 }
 
 impl Fault {
-    /// A fault that fits everything; narrow it by its fields.
+    /// A fault that matches every request. Set its fields to narrow it.
     #[must_use]
     pub fn of(reason: Reason) -> Self {
         Self {
@@ -55,11 +45,11 @@ impl Fault {
             namespace: None,
             name: None,
             times: None,
-            failure: fail(reason, format!("{reason:?}, as the test asked for")),
+            failure: fail(reason, format!("{reason:?}, injected by the test")),
         }
     }
 
-    fn fits(&self, verb: Verb, identity: &Identity) -> bool {
+    fn matches(&self, verb: Verb, identity: &Identity) -> bool {
         (self.verbs.is_empty() || self.verbs.contains(&verb))
             && self.kind.as_ref().is_none_or(|kind| *kind == identity.kind)
             && self.namespace.as_ref().is_none_or(|namespace| *namespace == identity.namespace)
@@ -68,17 +58,17 @@ impl Fault {
 }
 
 impl State {
-    /// From now on, what fits fails. The first fault that fits decides.
+    /// Adds a fault. The first fault that matches a request applies.
     pub fn refuse(&mut self, fault: Fault) {
         self.faults.push(fault);
     }
 
-    /// Ends all faults.
+    /// Removes all faults.
     pub fn allow(&mut self) {
         self.faults.clear();
     }
 
-    /// What becomes of a workload from its next change on; `None`: it succeeds.
+    /// Sets how a workload behaves from its next change on. With `None` it becomes ready.
     pub fn script(&mut self, identity: Identity, script: Option<Script>) {
         match script {
             Some(script) => self.scripts.insert(identity.clone(), script),
@@ -87,7 +77,7 @@ impl State {
         self.timers.insert((0, identity));
     }
 
-    /// Whether the API server answers. Watches are lost with it, and begin anew when it is back.
+    /// Watches fail while the API server is unreachable, and restart when it is reachable again.
     pub fn set_reachable(&mut self, reachable: bool) {
         if self.reachable != reachable {
             self.reachable = reachable;
@@ -95,12 +85,12 @@ impl State {
         }
     }
 
-    /// Fails a request that a fault fits.
-    pub(crate) fn hinder(&mut self, verb: Verb, identity: &Identity) -> Result<(), Failure> {
+    /// Returns the failure to inject into a request, if any.
+    pub(crate) fn check_faults(&mut self, verb: Verb, identity: &Identity) -> Result<(), Failure> {
         if !self.reachable {
             return Err(unreachable());
         }
-        let Some(at) = self.faults.iter().position(|fault| fault.fits(verb, identity)) else {
+        let Some(at) = self.faults.iter().position(|fault| fault.matches(verb, identity)) else {
             return Ok(());
         };
         let failure = self.faults[at].failure.clone();
@@ -115,5 +105,5 @@ impl State {
 }
 
 pub(crate) fn unreachable() -> Failure {
-    fail(Reason::Unreachable, "the API server does not answer: connection refused")
+    fail(Reason::Unreachable, "cannot reach the API server: connection refused")
 }

@@ -1,11 +1,11 @@
-//! Sets of fields, as `managedFields` keeps them: a tree whose nodes are fields of maps, items of
-//! lists by key, and items of sets by value.
+//! Field sets as stored in `managedFields`: a tree of map fields, list items identified by key, and set items
+//! identified by value.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value as Json};
 
-/// One step of a path.
+/// One element of a field path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Elem {
     /// A field of a map.
@@ -16,47 +16,45 @@ pub(crate) enum Elem {
     Value(String),
 }
 
-/// A set of fields. A node that is no member and has no children does not exist.
+/// A set of fields. Nodes that are not members and have no children are not stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fields {
     /// Whether the node itself belongs to the set.
     pub(crate) member: bool,
-    /// What lies below it.
     pub(crate) children: BTreeMap<Elem, Fields>,
 }
 
 impl Fields {
-    /// The set that holds the node itself alone.
+    /// The set that contains only the node itself.
     pub(crate) fn leaf() -> Self {
         Self { member: true, children: BTreeMap::new() }
     }
 
-    /// Whether nothing is in it.
     pub(crate) fn is_empty(&self) -> bool {
         !self.member && self.children.is_empty()
     }
 
-    /// Puts a set below `elem`; an empty one leaves no trace.
-    pub(crate) fn put(&mut self, elem: Elem, below: Self) {
-        if !below.is_empty() {
-            self.children.entry(elem).or_default().extend(&below);
+    /// Adds a set under `elem`, unless it is empty.
+    pub(crate) fn put(&mut self, elem: Elem, child: Self) {
+        if !child.is_empty() {
+            self.children.entry(elem).or_default().extend(&child);
         }
     }
 
-    /// Takes in everything of `other`.
+    /// Set union.
     pub(crate) fn extend(&mut self, other: &Self) {
         self.member |= other.member;
-        for (elem, below) in &other.children {
-            self.children.entry(elem.clone()).or_default().extend(below);
+        for (elem, child) in &other.children {
+            self.children.entry(elem.clone()).or_default().extend(child);
         }
     }
 
-    /// Drops everything that is in `other`.
+    /// Set difference.
     pub(crate) fn subtract(&mut self, other: &Self) {
         self.member &= !other.member;
-        for (elem, below) in &other.children {
+        for (elem, child) in &other.children {
             if let Some(mine) = self.children.get_mut(elem) {
-                mine.subtract(below);
+                mine.subtract(child);
                 if mine.is_empty() {
                     self.children.remove(elem);
                 }
@@ -64,24 +62,24 @@ impl Fields {
         }
     }
 
-    /// As `fieldsV1` writes it.
+    /// Encodes the set as `fieldsV1`.
     pub(crate) fn to_json(&self) -> Json {
         let mut map = Map::new();
         if self.member && !self.children.is_empty() {
             map.insert(".".into(), Json::Object(Map::new()));
         }
-        for (elem, below) in &self.children {
+        for (elem, child) in &self.children {
             let key = match elem {
                 Elem::Field(name) => format!("f:{name}"),
                 Elem::Key(keys) => format!("k:{keys}"),
                 Elem::Value(value) => format!("v:{value}"),
             };
-            map.insert(key, below.to_json());
+            map.insert(key, child.to_json());
         }
         Json::Object(map)
     }
 
-    /// Reads `fieldsV1`; what it does not know is left out.
+    /// Parses `fieldsV1`, ignoring unknown keys.
     pub(crate) fn from_json(json: &Json) -> Self {
         let mut root = Self::read(json);
         root.member = false;
@@ -93,7 +91,7 @@ impl Fields {
             return Self::leaf();
         };
         let mut out = Self { member: map.is_empty(), children: BTreeMap::new() };
-        for (key, below) in map {
+        for (key, child) in map {
             let elem = match key.split_once(':') {
                 Some(("f", name)) => Elem::Field(name.into()),
                 Some(("k", keys)) => Elem::Key(keys.into()),
@@ -103,7 +101,7 @@ impl Fields {
                     continue;
                 }
             };
-            out.children.insert(elem, Self::read(below));
+            out.children.insert(elem, Self::read(child));
         }
         out
     }

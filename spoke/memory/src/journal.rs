@@ -1,8 +1,8 @@
-//! The one file in which a cluster is kept: a journal of what changed, read to its first torn
-//! record, and rewritten when most of it is outdated.
+//! Persists an in-memory cluster in one append-only file. The journal is read up to its first torn record, and
+//! compacted when most of it is outdated.
 //!
-//! Objects and the ledger share it, so that after a crash no ledger record is there without the
-//! objects that were written before it.
+//! Objects and the ledger share the file, so that after a crash a ledger record never exists without the objects that
+//! were written before it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -16,57 +16,48 @@ use crate::state::Change;
 
 const FILE: &str = "cluster.journal";
 const LOCK: &str = "lock";
-/// First bytes of the file: what it is, and the version of its format.
+/// Identifies the file type and format version.
 const MAGIC: &[u8] = b"drover-memory 1\n";
-/// Below this size a journal is not rewritten, in bytes.
+/// Smaller journals are not compacted.
 const COMPACT_BYTES_MIN: u64 = 4 * 1024 * 1024;
-const HEAD: usize = 4 + 8;
+const HEADER_BYTES: usize = 4 + 8;
 
-/// Why a cluster's directory could not be used.
+/// The cluster's directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
-    /// Reading or writing failed.
     #[error("{path}: {source}")]
-    Io {
-        /// Which file or directory.
-        path: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
-    /// Another process uses the directory.
+    Io { path: PathBuf, source: io::Error },
     #[error("{0} is in use by another process: stop it, or choose another directory")]
     InUse(PathBuf),
-    /// The file is of another program or version.
+    /// The file was written by another program or version.
     #[error(
-        "{0} is no journal of an in-memory cluster that this version reads: choose another directory, or remove it"
+        "{0} is not an in-memory cluster journal that this version can read; delete it or choose another \
+         directory"
     )]
     Foreign(PathBuf),
 }
 
-/// What a journal holds.
+/// The state after replaying a journal.
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
-    /// Objects, as they last were.
+    /// Each object's body, and the time of its last spec change.
     pub(crate) objects: BTreeMap<Identity, (Arc<[u8]>, u64)>,
-    /// Records of the ledger.
     pub(crate) ledger: BTreeMap<String, Vec<u8>>,
     /// The last resourceVersion.
     pub(crate) revision: u64,
 }
 
-/// An open journal.
 #[derive(Debug)]
 pub(crate) struct Journal {
     path: PathBuf,
     file: File,
     bytes: u64,
-    /// Size after the last rewrite, in bytes.
+    /// Size after the last compaction, in bytes.
     base: u64,
     /// Held for as long as the journal is open.
     _lock: File,
 }
 
-/// One record.
 #[derive(Debug)]
 pub(crate) enum Record<'a> {
     Change(&'a Change),
@@ -76,7 +67,7 @@ pub(crate) enum Record<'a> {
 }
 
 impl Journal {
-    /// Opens the journal of a directory, making both where they are missing.
+    /// Opens the journal in a directory, creating both if necessary.
     pub(crate) fn open(dir: &Path) -> Result<(Self, Contents), JournalError> {
         let at = |path: &Path| {
             let path = path.to_owned();
@@ -107,21 +98,21 @@ impl Journal {
         let Some(records) = text.strip_prefix(MAGIC) else {
             return Err(JournalError::Foreign(path));
         };
-        let (contents, whole) = read(records);
-        let bytes = (MAGIC.len() + whole) as u64;
+        let (contents, valid_bytes) = read(records);
+        let bytes = (MAGIC.len() + valid_bytes) as u64;
         let file = OpenOptions::new().append(true).open(&path).map_err(at(&path))?;
-        // A record that was being written when the process ended is cut off.
+        // Truncate a record that was only partly written when the process exited.
         file.set_len(bytes).map_err(at(&path))?;
         Ok((Self { path, file, bytes, base: bytes, _lock: lock }, contents))
     }
 
-    /// Appends records; they survive the end of the process, and of the machine once
-    /// [`Journal::handle`] is synced.
+    /// Appends records. They survive a process crash immediately, and a machine crash once [`Journal::handle`] is
+    /// synced.
     pub(crate) fn append(&mut self, records: &[Record<'_>]) -> io::Result<()> {
         let mut out = Vec::new();
         records.iter().for_each(|record| encode(record, &mut out));
         if let Err(error) = self.file.write_all(&out) {
-            // Half a record would hide everything after it.
+            // A partial record would hide all records after it.
             self.file.set_len(self.bytes)?;
             return Err(error);
         }
@@ -129,7 +120,7 @@ impl Journal {
         Ok(())
     }
 
-    /// A handle to sync, so that it need not be done under a lock.
+    /// A file handle for syncing without holding a lock.
     pub(crate) fn handle(&self) -> io::Result<File> {
         self.file.try_clone()
     }
@@ -151,19 +142,19 @@ impl Journal {
     }
 }
 
-/// Writes a file whole or not at all, durably.
+/// Replaces a file atomically and durably.
 fn replace(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
-    let fresh = path.with_extension("new");
-    let mut file = File::create(&fresh)?;
+    let temp_path = path.with_extension("new");
+    let mut file = File::create(&temp_path)?;
     for part in parts {
         file.write_all(part)?;
     }
     file.sync_all()?;
-    fs::rename(&fresh, path)?;
+    fs::rename(&temp_path, path)?;
     path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
 }
 
-/// Length, the first bytes of the digest, then tag, length of the key, key and value.
+/// Layout: body length, digest prefix, then the body of tag, key length, key and value.
 fn encode(record: &Record<'_>, out: &mut Vec<u8>) {
     let mut body = Vec::new();
     let mut put = |tag: u8, key: &[u8], value: &[&[u8]]| {
@@ -174,9 +165,9 @@ fn encode(record: &Record<'_>, out: &mut Vec<u8>) {
     };
     match record {
         Record::Change(Change::Put(identity, object, since)) => {
-            put(b'O', &name(identity), &[&since.to_be_bytes(), object]);
+            put(b'O', &encode_identity(identity), &[&since.to_be_bytes(), object]);
         }
-        Record::Change(Change::Removed(identity)) => put(b'X', &name(identity), &[]),
+        Record::Change(Change::Removed(identity)) => put(b'X', &encode_identity(identity), &[]),
         Record::Revision(revision) => put(b'N', b"", &[&revision.to_be_bytes()]),
         Record::Put(key, value) => put(b'L', key.as_bytes(), &[value]),
         Record::Delete(key) => put(b'D', key.as_bytes(), &[]),
@@ -186,19 +177,19 @@ fn encode(record: &Record<'_>, out: &mut Vec<u8>) {
     out.extend_from_slice(&body);
 }
 
-fn name(identity: &Identity) -> Vec<u8> {
+fn encode_identity(identity: &Identity) -> Vec<u8> {
     [&identity.kind.group, &identity.kind.kind, &identity.namespace, &identity.name]
         .map(String::as_str)
         .join("\n")
         .into_bytes()
 }
 
-/// Reads records up to the first that is torn, and how many bytes are good.
+/// Replays records up to the first torn one. Also returns the number of valid bytes.
 fn read(mut rest: &[u8]) -> (Contents, usize) {
     let mut contents = Contents::default();
     let all = rest.len();
-    while let Some((body, after)) = next(rest) {
-        if take(&mut contents, body).is_none() {
+    while let Some((body, after)) = next_record(rest) {
+        if apply_record(&mut contents, body).is_none() {
             break;
         }
         rest = after;
@@ -206,14 +197,14 @@ fn read(mut rest: &[u8]) -> (Contents, usize) {
     (contents, all - rest.len())
 }
 
-fn next(rest: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (head, after) = rest.split_at_checked(HEAD)?;
+fn next_record(rest: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (head, after) = rest.split_at_checked(HEADER_BYTES)?;
     let len = u32::from_be_bytes(head[..4].try_into().ok()?);
     let (body, after) = after.split_at_checked(usize::try_from(len).ok()?)?;
     (Digest::of(body).0[..8] == head[4..]).then_some((body, after))
 }
 
-fn take(contents: &mut Contents, body: &[u8]) -> Option<()> {
+fn apply_record(contents: &mut Contents, body: &[u8]) -> Option<()> {
     let (tag, rest) = body.split_first()?;
     let (len, rest) = rest.split_at_checked(4)?;
     let len = usize::try_from(u32::from_be_bytes(len.try_into().ok()?)).ok()?;
@@ -252,14 +243,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_torn_record_is_cut_off_and_all_before_it_stands() {
+    fn truncates_torn_record_and_keeps_earlier_ones() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(FILE);
         let (mut journal, _) = Journal::open(dir.path()).unwrap();
         journal.append(&[Record::Put("a", b"1"), Record::Put("b", b"2")]).unwrap();
         drop(journal);
-        let whole = fs::read(&path).unwrap();
-        fs::write(&path, &whole[..whole.len() - 1]).unwrap();
+        let valid_bytes = fs::read(&path).unwrap();
+        fs::write(&path, &valid_bytes[..valid_bytes.len() - 1]).unwrap();
         let (mut journal, contents) = Journal::open(dir.path()).unwrap();
         assert_eq!(contents.ledger.keys().collect::<Vec<_>>(), ["a"]);
         journal.append(&[Record::Put("c", b"3")]).unwrap();
@@ -269,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_one_process_s_alone() {
+    fn only_one_process_can_open_the_directory() {
         let dir = tempfile::tempdir().unwrap();
         let held = Journal::open(dir.path()).unwrap();
         assert!(matches!(Journal::open(dir.path()), Err(JournalError::InUse(_))));

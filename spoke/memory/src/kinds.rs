@@ -1,33 +1,27 @@
-//! The kinds that every API server has.
+//! The table of built-in kinds that the in-memory cluster serves.
 
 use proto_model::GroupKind;
 
-/// A built-in kind.
 #[derive(Debug)]
 pub(crate) struct Builtin {
     /// API group; empty for the core group.
     pub(crate) group: &'static str,
-    /// Versions that are served; objects are the same in each.
+    /// Served versions. Objects are not converted between them.
     pub(crate) versions: &'static [&'static str],
-    /// Kind.
     pub(crate) kind: &'static str,
-    /// Plural, as in messages and paths.
     pub(crate) plural: &'static str,
-    /// Whether its objects live in namespaces.
     pub(crate) namespaced: bool,
-    /// Whether a change of `spec` raises `metadata.generation`.
+    /// Whether a change of `spec` increments `metadata.generation`.
     pub(crate) generation: bool,
-    /// Fields at the top beside apiVersion, kind and metadata; empty where they are not known.
+    /// Top-level fields other than apiVersion, kind and metadata; empty if unknown.
     pub(crate) top: &'static [&'static str],
 }
 
-/// Finds a built-in kind.
 pub(crate) fn find(kind: &GroupKind) -> Option<&'static Builtin> {
     BUILTINS.iter().find(|b| b.group == kind.group && b.kind == kind.kind)
 }
 
 impl Builtin {
-    /// Its group and kind.
     pub(crate) fn group_kind(&self) -> GroupKind {
         GroupKind { group: self.group.into(), kind: self.kind.into() }
     }
@@ -50,7 +44,7 @@ const fn of(
 const ADMISSION: &str = "admissionregistration.k8s.io";
 const RBAC: &str = "rbac.authorization.k8s.io";
 
-/// All of them, the core group first.
+/// The core group comes first.
 pub(crate) const BUILTINS: &[Builtin] = &[
     of("", "ConfigMap", "configmaps", true, false, &["data", "binaryData", "immutable"]),
     of("", "Endpoints", "endpoints", true, false, &["subsets"]),

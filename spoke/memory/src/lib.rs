@@ -1,10 +1,8 @@
-//! A Kubernetes cluster in memory: the default of a first run, the world of simulations, and the
-//! load of scale tests.
+//! An in-memory Kubernetes cluster, used for first runs without a real cluster, for simulations and for scale tests.
 //!
-//! [`State`] is pure and synchronous: time comes in as a value, and the same calls give the same
-//! answers. [`Memory`] puts it behind [`spoke_core::port::Cluster`] and keeps it in a directory.
-//! It is only as good as the conformance suite that it shares with a real API server
-//! (`tests/cluster`): where the two differ, the real server is right.
+//! [`State`] is synchronous and deterministic: time is passed in, and the same calls give the same results. [`Memory`]
+//! wraps it as a [`spoke_core::port::Cluster`] and persists it in a directory. One conformance suite (`tests/cluster`)
+//! runs against both this crate and a real API server; where they differ, the real server is right.
 
 mod access;
 mod apply;
@@ -20,13 +18,13 @@ mod managed_fields;
 mod memory;
 mod merge;
 mod patch;
+mod recorder;
 mod resolve;
 mod schema;
 mod state;
 mod status;
 mod store;
 mod validate;
-mod recorder;
 mod watch;
 
 pub use fault::{Fault, Verb};

@@ -1,4 +1,4 @@
-//! `metadata.managedFields`: who owns which field.
+//! Reads, updates and writes `metadata.managedFields`, which records the manager of each field.
 
 use serde_json::{Value as Json, json};
 
@@ -23,11 +23,11 @@ impl Entry {
     }
 }
 
-/// Who changes an object other than by applying it.
+/// The field manager of an `Update` operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Editor<'a> {
     pub(crate) manager: &'a str,
-    /// What of the object is written to; empty: the object itself.
+    /// Empty for the object itself.
     pub(crate) subresource: &'a str,
 }
 
@@ -36,12 +36,12 @@ pub(crate) struct Editor<'a> {
 pub(crate) struct Managers(Vec<Entry>);
 
 impl Managers {
-    /// Gives to an editor the fields that it changed.
+    /// Transfers ownership of the changed fields to the editor.
     pub(crate) fn edited(&mut self, editor: Editor<'_>, api_version: &str, changes: &Changes, time: &str) {
-        let is_it = |entry: &Entry| {
+        let is_editor = |entry: &Entry| {
             entry.manager == editor.manager && entry.operation == "Update" && entry.subresource == editor.subresource
         };
-        let mut own = self.0.iter().position(is_it).map(|at| self.0.remove(at)).unwrap_or(Entry {
+        let mut own = self.0.iter().position(is_editor).map(|at| self.0.remove(at)).unwrap_or(Entry {
             manager: editor.manager.into(),
             operation: "Update".into(),
             api_version: String::new(),
@@ -64,7 +64,6 @@ impl Managers {
         self.0.retain(|entry| !entry.fields.is_empty());
     }
 
-    /// Reads an object's managers.
     pub(crate) fn read(object: &Json) -> Self {
         let text = |entry: &Json, key: &str| entry[key].as_str().unwrap_or_default().to_owned();
         let entries = object["metadata"]["managedFields"].as_array().into_iter().flatten();
@@ -82,7 +81,6 @@ impl Managers {
         )
     }
 
-    /// Writes them into an object.
     pub(crate) fn write(&self, object: &mut Json) {
         let entries: Vec<Json> = self
             .0
@@ -102,12 +100,12 @@ impl Managers {
         object["metadata"]["managedFields"] = entries.into();
     }
 
-    /// What a manager owns.
+    /// The fields that a manager owns.
     pub(crate) fn fields(&self, manager: &str, operation: &str) -> Option<&Fields> {
         self.0.iter().find(|entry| entry.is_of(manager, operation)).map(|entry| &entry.fields)
     }
 
-    /// What all but one manager own.
+    /// The fields that all other managers own.
     pub(crate) fn of_others(&self, manager: &str, operation: &str) -> Fields {
         let mut all = Fields::default();
         for entry in self.0.iter().filter(|entry| !entry.is_of(manager, operation)) {
@@ -116,7 +114,7 @@ impl Managers {
         all
     }
 
-    /// Takes fields away from all but one manager; who owns nothing any more is dropped.
+    /// Removes fields from all other managers, and drops managers that own nothing afterwards.
     pub(crate) fn take(&mut self, manager: &str, operation: &str, fields: &Fields) {
         for entry in self.0.iter_mut().filter(|entry| !entry.is_of(manager, operation)) {
             entry.fields.subtract(fields);
@@ -124,7 +122,7 @@ impl Managers {
         self.0.retain(|entry| entry.is_of(manager, operation) || !entry.fields.is_empty());
     }
 
-    /// Sets what a manager owns. The time changes only with the fields.
+    /// Sets the fields that a manager owns. The timestamp is kept if nothing changes.
     pub(crate) fn set(&mut self, manager: &str, operation: &str, api_version: &str, fields: Fields, time: &str) {
         let found = self.0.iter_mut().find(|entry| entry.is_of(manager, operation));
         match found {

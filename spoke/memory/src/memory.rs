@@ -1,11 +1,12 @@
-//! The in-memory cluster behind the port, kept in a directory.
+//! [`Memory`]: implements the `Cluster` trait on top of [`State`], with a ledger and an optional journal on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use spoke_core::ledger::ROOT_KEY;
 use spoke_core::port::{
     Answer, Cluster, Depth, Failure, Kind, Live, Note, Observation, Op, Outcome, Reason, Sink, Write,
@@ -15,15 +16,15 @@ use tokio::sync::Notify;
 use crate::journal::{Journal, JournalError, Record};
 use crate::state::{Change, State, fail};
 
-/// The one subscriber of a [`Memory`].
+/// A [`Memory`] has only one watch subscriber.
 const SUBSCRIBER: u32 = 0;
 
-/// A cluster in memory, one task beside it. It ends with its last handle.
+/// A handle to an in-memory cluster. Its background task stops when the last handle is dropped.
 #[derive(Clone)]
 pub struct Memory {
     shared: Arc<Shared>,
-    /// Which writing of each record of the ledger this client read or made.
-    seen: Arc<Mutex<BTreeMap<String, u64>>>,
+    /// The version of each ledger record that this client last read or wrote.
+    seen_versions: Arc<Mutex<BTreeMap<String, u64>>>,
 }
 
 struct Shared {
@@ -34,24 +35,22 @@ struct Shared {
 
 struct World {
     state: State,
-    ledger: BTreeMap<String, Written>,
-    /// Writings of the ledger so far.
-    writings: u64,
+    ledger: BTreeMap<String, LedgerRecord>,
+    /// The last version given to a ledger record.
+    last_version: u64,
     journal: Option<Journal>,
     sink: Option<Sink>,
-    /// Whether the task that tells and advances runs.
+    /// Whether the background task that runs controllers and delivers watch events has started.
     running: bool,
 }
 
-/// A record of the ledger.
 #[derive(Clone)]
-struct Written {
+struct LedgerRecord {
     value: Vec<u8>,
-    /// The number of its writing.
-    number: u64,
+    version: u64,
 }
 
-/// Time since 1970 that never goes back.
+/// Monotonic Unix time.
 struct Clock {
     base_millis: u64,
     start: Instant,
@@ -64,28 +63,27 @@ impl Clock {
 }
 
 impl Memory {
-    /// A cluster that is lost with the process.
+    /// A cluster that is not persisted.
     #[must_use]
     pub fn volatile(name: &str) -> Self {
         Self::with(State::new(name), BTreeMap::new(), None)
     }
 
-    /// The cluster that a directory keeps; a new one where it keeps none. `name` decides the uid
-    /// of a new one.
+    /// Opens the cluster stored in a directory, or creates one. `name` determines the uid of a new cluster.
     ///
     /// # Errors
-    /// The directory can't be used, or another process uses it.
+    /// The directory is unusable or locked by another process.
     pub fn open(dir: &Path, name: &str) -> Result<Self, JournalError> {
         let (mut journal, contents) = Journal::open(dir)?;
-        let fresh = contents.objects.is_empty();
-        let mut state = if fresh {
+        let is_new = contents.objects.is_empty();
+        let mut state = if is_new {
             State::new(name)
         } else {
             let changes = contents.objects.into_iter();
             let changes = changes.map(|(identity, (body, since))| Change::Put(identity, body, since));
             State::replay(name, contents.revision, changes.collect(), Clock::new().now())
         };
-        if fresh {
+        if is_new {
             let all = state.all();
             let mut records: Vec<Record<'_>> = all.iter().map(Record::Change).collect();
             records.push(Record::Revision(state.revision()));
@@ -97,85 +95,80 @@ impl Memory {
     }
 
     fn with(state: State, ledger: BTreeMap<String, Vec<u8>>, journal: Option<Journal>) -> Self {
-        let ledger = ledger.into_iter().map(|(key, value)| (key, Written { value, number: 0 })).collect();
-        let world = World { state, ledger, writings: 0, journal, sink: None, running: false };
+        let ledger = ledger.into_iter().map(|(key, value)| (key, LedgerRecord { value, version: 0 })).collect();
+        let world = World { state, ledger, last_version: 0, journal, sink: None, running: false };
         let shared = Shared { world: Mutex::new(world), wake: Arc::new(Notify::new()), clock: Clock::new() };
-        Self { shared: Arc::new(shared), seen: Arc::default() }
+        Self { shared: Arc::new(shared), seen_versions: Arc::default() }
     }
 
-    /// Another client of the same cluster, which has read nothing yet.
+    /// A second client of the same cluster, which has not read the ledger yet.
     #[must_use]
     pub fn another(&self) -> Self {
-        Self { shared: self.shared.clone(), seen: Arc::default() }
-    }
-
-    fn seen(&self) -> MutexGuard<'_, BTreeMap<String, u64>> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+        Self { shared: self.shared.clone(), seen_versions: Arc::default() }
     }
 
     fn read_ledger(&self) -> BTreeMap<String, Vec<u8>> {
-        let world = self.shared.world();
-        *self.seen() = world.ledger.iter().map(|(key, one)| (key.clone(), one.number)).collect();
+        let world = self.shared.world.lock();
+        *self.seen_versions.lock() = world.ledger.iter().map(|(key, one)| (key.clone(), one.version)).collect();
         world.ledger.iter().map(|(key, one)| (key.clone(), one.value.clone())).collect()
     }
 
-    /// Writes ledger records up to the first that another client wrote meanwhile, then waits for the disk.
+    /// Writes ledger records up to the first conflict with another client, then syncs the journal.
     async fn write_ledger(&self, mut write: Write) -> Result<(), Failure> {
-        let (handle, refused) = {
-            let mut world = self.shared.world();
-            let mut seen = self.seen();
-            let refused = world.refusal(&mut write, &seen);
-            if refused.as_ref().is_some_and(|refused| refused.reason == Reason::Gone) {
-                *seen = world.ledger.iter().map(|(key, one)| (key.clone(), one.number)).collect();
+        let (handle, conflict) = {
+            let mut world = self.shared.world.lock();
+            let mut seen_versions = self.seen_versions.lock();
+            let conflict = world.truncate_at_conflict(&mut write, &seen_versions);
+            if conflict.as_ref().is_some_and(|conflict| conflict.reason == Reason::Gone) {
+                *seen_versions = world.ledger.iter().map(|(key, one)| (key.clone(), one.version)).collect();
             }
             let handle = world.append(&write).map_err(|error| match error.kind() {
                 ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-                    Failure { reason: Reason::NoRoom, ..broken(&error) }
+                    Failure { reason: Reason::NoRoom, ..journal_failure(&error) }
                 }
-                _ => broken(&error),
+                _ => journal_failure(&error),
             })?;
             for (key, value) in write.puts {
-                world.writings += 1;
-                let number = world.writings;
-                seen.insert(key.clone(), number);
-                world.ledger.insert(key, Written { value, number });
+                world.last_version += 1;
+                let version = world.last_version;
+                seen_versions.insert(key.clone(), version);
+                world.ledger.insert(key, LedgerRecord { value, version });
             }
             for key in write.deletes {
-                seen.remove(&key);
+                seen_versions.remove(&key);
                 world.ledger.remove(&key);
             }
             world.compact();
-            (handle, refused)
+            (handle, conflict)
         };
         if let Some(handle) = handle {
             match tokio::task::spawn_blocking(move || handle.sync_data()).await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => return Err(broken(&error)),
-                Err(error) => return Err(fail(Reason::Server, format!("the journal was not synced: {error}"))),
+                Ok(Err(error)) => return Err(journal_failure(&error)),
+                Err(error) => return Err(fail(Reason::Server, format!("cannot sync the journal: {error}"))),
             }
         }
-        refused.map_or(Ok(()), Err)
+        conflict.map_or(Ok(()), Err)
     }
 
-    /// Looks at or changes the cluster itself, as tests do; the time is in milliseconds since
-    /// 1970.
-    pub fn with_state<T>(&self, act: impl FnOnce(&mut State, u64) -> T) -> T {
-        self.shared.act(act)
+    /// Gives tests direct access to the state and the current time in Unix milliseconds.
+    pub fn with_state<T>(&self, access: impl FnOnce(&mut State, u64) -> T) -> T {
+        self.shared.access(access)
     }
 
-    fn run(&self, world: &mut World) {
+    fn start_background_task(&self, world: &mut World) {
         if !std::mem::replace(&mut world.running, true) {
             let shared = Arc::downgrade(&self.shared);
             let wake = self.shared.wake.clone();
             tokio::spawn(async move {
                 loop {
-                    let Some(wait) = shared.upgrade().map(|shared| shared.turn()) else {
+                    let Some(wait) = shared.upgrade().map(|shared| shared.tick()) else {
                         return;
                     };
                     match wait {
                         None => wake.notified().await,
                         Some(wait) => {
-                            // The timeout is what was waited for; being woken earlier is as good.
+                            // Continue after the timeout or when woken, whichever comes first.
                             let _ = tokio::time::timeout(wait, wake.notified()).await;
                         }
                     }
@@ -199,48 +192,44 @@ impl Clock {
 }
 
 impl Shared {
-    fn world(&self) -> MutexGuard<'_, World> {
-        self.world.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn act<T>(&self, act: impl FnOnce(&mut State, u64) -> T) -> T {
-        let mut world = self.world();
+    fn access<T>(&self, access: impl FnOnce(&mut State, u64) -> T) -> T {
+        let mut world = self.world.lock();
         let now = self.clock.now();
-        // What was due before this request is done before it.
+        // Controller work that is already due happens before this request.
         world.state.advance(now);
-        let done = act(&mut world.state, now);
-        world.note();
+        let result = access(&mut world.state, now);
+        world.journal_changes();
         drop(world);
         self.wake.notify_one();
-        done
+        result
     }
 
-    /// Advances, tells, and says how long to wait for what is next.
-    fn turn(&self) -> Option<Duration> {
-        let (told, sink, wait) = {
-            let mut world = self.world();
+    /// Runs the controllers, delivers watch events, and returns the delay until more work is due.
+    fn tick(&self) -> Option<Duration> {
+        let (observations, sink, wait) = {
+            let mut world = self.world.lock();
             let now = self.clock.now();
             world.state.advance(now);
-            world.note();
-            let told: Vec<Observation> = match world.sink {
+            world.journal_changes();
+            let observations: Vec<Observation> = match world.sink {
                 Some(_) => world.state.drain_observations(SUBSCRIBER),
                 None => Vec::new(),
             };
             let wait = world.state.next_due().map(|due| Duration::from_millis(due.saturating_sub(now).max(1)));
-            (told, world.sink.clone(), wait)
+            (observations, world.sink.clone(), wait)
         };
         if let Some(sink) = sink {
-            told.into_iter().for_each(|seen| sink(seen));
+            observations.into_iter().for_each(|observation| sink(observation));
         }
         wait
     }
 }
 
 impl World {
-    /// Cuts a write off before the first record that is not as its writer saw it, and says which that is. The same
-    /// value again is no harm.
-    fn refusal(&self, write: &mut Write, seen: &BTreeMap<String, u64>) -> Option<Failure> {
-        let is_as_seen = |key: &String| self.ledger.get(key).map(|one| one.number) == seen.get(key).copied();
+    /// Truncates a write at the first record that changed since this client saw it, and returns that conflict. Writing
+    /// an identical value is not a conflict.
+    fn truncate_at_conflict(&self, write: &mut Write, seen_versions: &BTreeMap<String, u64>) -> Option<Failure> {
+        let is_as_seen = |key: &String| self.ledger.get(key).map(|one| one.version) == seen_versions.get(key).copied();
         let is_same = |key: &String, value: &[u8]| self.ledger.get(key).is_some_and(|one| one.value == value);
         let put = write.puts.iter().position(|(key, value)| !is_as_seen(key) && !is_same(key, value));
         let delete = write.deletes.iter().position(|key| self.ledger.contains_key(key) && !is_as_seen(key));
@@ -252,18 +241,18 @@ impl World {
             (None, Some(at)) => write.deletes.drain(at..).next(),
             (None, None) => None,
         };
-        // Another spoke never removes the root: where that is gone, it was somebody who knows nothing of it.
-        let is_gone = seen.contains_key(ROOT_KEY) && !self.ledger.contains_key(ROOT_KEY);
+        // Spokes never delete the root record, so if it is missing, the ledger was deleted from outside.
+        let is_gone = seen_versions.contains_key(ROOT_KEY) && !self.ledger.contains_key(ROOT_KEY);
         key.map(|key| match self.ledger.contains_key(&key) {
-            false if is_gone => fail(Reason::Gone, format!("ledger record {key:?} was removed")),
+            false if is_gone => fail(Reason::Gone, format!("ledger record {key:?} was deleted")),
             _ => {
-                let message = format!("ledger record {key:?} was written by another spoke since it was read here");
+                let message = format!("ledger record {key:?} was written by another spoke since this spoke read it");
                 fail(Reason::Conflict, message)
             }
         })
     }
 
-    /// Writes records down; the file to sync, where there is one.
+    /// Appends ledger records to the journal, if there is one, and returns the file to sync.
     fn append(&mut self, write: &Write) -> std::io::Result<Option<std::fs::File>> {
         let puts = write.puts.iter().map(|(key, value)| Record::Put(key, value));
         let deletes = write.deletes.iter().map(|key| Record::Delete(key));
@@ -273,9 +262,9 @@ impl World {
         journal.handle().map(Some)
     }
 
-    /// Writes down what changed. A failure is logged: the objects of a cluster in memory are lost
-    /// with the process then, and the spoke puts them back.
-    fn note(&mut self) {
+    /// Appends changed objects to the journal. A failure is only logged: the objects are then lost on restart, and the
+    /// spoke applies them again.
+    fn journal_changes(&mut self) {
         let Some(journal) = &mut self.journal else {
             return;
         };
@@ -286,7 +275,7 @@ impl World {
         let mut records: Vec<Record<'_>> = changes.iter().map(Record::Change).collect();
         records.push(Record::Revision(self.state.revision()));
         if let Err(error) = journal.append(&records) {
-            tracing::warn!(%error, "the journal of the in-memory cluster could not be written");
+            tracing::warn!(%error, "cannot write the journal of the in-memory cluster");
         }
         self.compact();
     }
@@ -300,33 +289,33 @@ impl World {
         records.extend(self.ledger.iter().map(|(key, one)| Record::Put(key, &one.value)));
         records.push(Record::Revision(self.state.revision()));
         if let Err(error) = journal.rewrite(&records) {
-            tracing::warn!(%error, "the journal of the in-memory cluster could not be rewritten");
+            tracing::warn!(%error, "cannot compact the journal of the in-memory cluster");
         }
     }
 }
 
-fn broken(error: &std::io::Error) -> Failure {
-    fail(Reason::Server, format!("the journal of the in-memory cluster: {error}"))
+fn journal_failure(error: &std::io::Error) -> Failure {
+    fail(Reason::Server, format!("cannot write the journal of the in-memory cluster: {error}"))
 }
 
 impl Cluster for Memory {
     fn uid(&self) -> Answer<'_, Result<String, Failure>> {
-        Box::pin(async { Ok(self.shared.act(|state, _| state.uid())) })
+        Box::pin(async { Ok(self.shared.access(|state, _| state.uid())) })
     }
 
     fn execute(&self, op: Op) -> Answer<'_, Outcome> {
         Box::pin(async move {
-            let outcome = self.shared.act(|state, now| state.execute(&op, now));
-            self.run(&mut self.shared.world());
+            let outcome = self.shared.access(|state, now| state.execute(&op, now));
+            self.start_background_task(&mut self.shared.world.lock());
             outcome
         })
     }
 
     fn watch(&self, kinds: BTreeMap<Kind, Depth>, sink: Sink) {
-        self.shared.act(|state, _| state.watch(SUBSCRIBER, kinds));
-        let mut world = self.shared.world();
+        self.shared.access(|state, _| state.watch(SUBSCRIBER, kinds));
+        let mut world = self.shared.world.lock();
         world.sink = Some(sink);
-        self.run(&mut world);
+        self.start_background_task(&mut world);
     }
 
     fn load(&self) -> Answer<'_, Result<BTreeMap<String, Vec<u8>>, Failure>> {
@@ -338,22 +327,22 @@ impl Cluster for Memory {
     }
 
     fn lease(&self, holder: String, secs: u32) -> Answer<'_, Result<bool, Failure>> {
-        Box::pin(async move { Ok(self.shared.act(|state, now| state.lease(&holder, secs, now))) })
+        Box::pin(async move { Ok(self.shared.access(|state, now| state.lease(&holder, secs, now))) })
     }
 
     fn kinds(&self) -> Answer<'_, Result<BTreeSet<Kind>, Failure>> {
-        Box::pin(async { Ok(self.shared.act(|state, _| state.kinds())) })
+        Box::pin(async { Ok(self.shared.access(|state, _| state.kinds())) })
     }
 
     fn owned(&self, kind: Kind) -> Answer<'_, Result<Vec<Live>, Failure>> {
-        Box::pin(async move { self.shared.act(|state, _| state.owned(&kind)) })
+        Box::pin(async move { self.shared.access(|state, _| state.owned(&kind)) })
     }
 
     fn tell(&self, note: Note) -> Answer<'_, Result<(), Failure>> {
-        Box::pin(async move { self.shared.act(|state, now| state.tell(&note, now)) })
+        Box::pin(async move { self.shared.access(|state, now| state.tell(&note, now)) })
     }
 
     fn publish(&self, data: BTreeMap<String, String>) -> Answer<'_, Result<(), Failure>> {
-        Box::pin(async move { self.shared.act(|state, now| state.publish(&data, now)) })
+        Box::pin(async move { self.shared.access(|state, now| state.publish(&data, now)) })
     }
 }

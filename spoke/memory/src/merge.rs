@@ -1,4 +1,4 @@
-//! What server-side apply does to values: which fields a value has, merging, comparing, pruning.
+//! The value operations of server-side apply: computing field sets, merging, comparing and pruning.
 
 use std::collections::BTreeMap;
 
@@ -8,25 +8,23 @@ use serde_json::{Map, Value as Json};
 use crate::fields::{Elem, Fields};
 use crate::schema::{List, Schema};
 
-/// What changed between two values.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
-    /// Fields that were added or have another value.
+    /// Fields that were added or modified.
     pub(crate) changed: Fields,
-    /// Fields that are gone.
     pub(crate) removed: Fields,
 }
 
 /// The fields that a value sets.
 ///
 /// # Errors
-/// Where, and why, an item of a keyed list can't be told from the others.
+/// An item of a keyed list lacks a key or has a duplicate one.
 pub(crate) fn fields_of(schema: Schema<'_>, value: &Json, at: &str) -> Result<Fields, String> {
     match value {
         Json::Object(map) if !map.is_empty() && !schema.is_atomic_map() => {
             let mut out = Fields::default();
-            for (name, below) in map {
-                let fields = fields_of(schema.field(name), below, &format!("{at}.{name}"))?;
+            for (name, child) in map {
+                let fields = fields_of(schema.field(name), child, &format!("{at}.{name}"))?;
                 out.put(Elem::Field(name.clone()), fields);
             }
             Ok(out)
@@ -47,13 +45,12 @@ pub(crate) fn fields_of(schema: Schema<'_>, value: &Json, at: &str) -> Result<Fi
     }
 }
 
-/// The fields of a value that a server once took; a list whose items can't be told apart counts
-/// as one value.
+/// The fields of a stored value. If its list items cannot be identified, it counts as a single leaf.
 pub(crate) fn fields_of_live(schema: Schema<'_>, value: &Json) -> Fields {
     fields_of(schema, value, "").unwrap_or_else(|_| Fields::leaf())
 }
 
-/// The items of a keyed list with the elements that name them, in their order.
+/// Pairs each item of a keyed list with its path element, in order.
 fn keyed<'v>(schema: Schema<'_>, items: &'v [Json], at: &str) -> Result<Vec<(Elem, &'v Json)>, String> {
     let mut out: Vec<(Elem, &Json)> = Vec::with_capacity(items.len());
     for (n, item) in items.iter().enumerate() {
@@ -61,20 +58,20 @@ fn keyed<'v>(schema: Schema<'_>, items: &'v [Json], at: &str) -> Result<Vec<(Ele
             format!("{at}: element {n}: associative list with keys has an element that omits key field {key:?}")
         })?;
         if out.iter().any(|(seen, _)| *seen == elem) {
-            return Err(format!("{at}: duplicate entries for key {}", shown(&elem)));
+            return Err(format!("{at}: duplicate entries for key {}", elem_text(&elem)));
         }
         out.push((elem, item));
     }
     Ok(out)
 }
 
-fn shown(elem: &Elem) -> &str {
+fn elem_text(elem: &Elem) -> &str {
     match elem {
         Elem::Field(text) | Elem::Key(text) | Elem::Value(text) => text,
     }
 }
 
-/// What names an item of a list at this place; the missing key otherwise.
+/// The path element of a list item. The error is the name of a missing key.
 fn elem_of(schema: Schema<'_>, item: &Json) -> Result<Elem, String> {
     let List::Map(keys) = schema.list() else {
         return Ok(Elem::Value(String::from_utf8_lossy(&canonical(item)).into_owned()));
@@ -88,7 +85,7 @@ fn elem_of(schema: Schema<'_>, item: &Json) -> Result<Elem, String> {
     Ok(Elem::Key(String::from_utf8_lossy(&canonical(&Json::Object(map))).into_owned()))
 }
 
-/// `live` with everything that `config` sets.
+/// Merges `config` into `live`.
 pub(crate) fn merge(schema: Schema<'_>, live: &Json, config: &Json) -> Json {
     match (live, config) {
         (Json::Object(old), Json::Object(new)) if !schema.is_atomic_map() => {
@@ -109,7 +106,7 @@ pub(crate) fn merge(schema: Schema<'_>, live: &Json, config: &Json) -> Json {
     }
 }
 
-/// Items keep the order of `new`; what only `old` has stays before the item that it stood before.
+/// Items follow the order of `new`. An item that is only in `old` stays ahead of its old successor.
 fn merge_lists(schema: Schema<'_>, old: &[Json], new: &[Json]) -> Result<Json, String> {
     let old = keyed(schema, old, "")?;
     let new = keyed(schema, new, "")?;
@@ -135,12 +132,12 @@ fn merge_lists(schema: Schema<'_>, old: &[Json], new: &[Json]) -> Result<Json, S
     Ok(Json::Array(out))
 }
 
-/// Removes from `value` what `last` has and `kept` has not: fields that their only owner no
-/// longer applies go, with all that servers filled in below them.
+/// Removes the fields that are in `last` but not in `kept`, meaning those that their only owner no longer applies.
+/// Defaults that the server set below them are removed too.
 pub(crate) fn prune(schema: Schema<'_>, value: &mut Json, last: &Fields, kept: &Fields) {
     match value {
         Json::Object(map) if !schema.is_atomic_map() => {
-            for (elem, below) in &last.children {
+            for (elem, child) in &last.children {
                 let Elem::Field(name) = elem else { continue };
                 match kept.children.get(elem) {
                     None => {
@@ -148,7 +145,7 @@ pub(crate) fn prune(schema: Schema<'_>, value: &mut Json, last: &Fields, kept: &
                     }
                     Some(kept) => {
                         if let Some(value) = map.get_mut(name) {
-                            prune(schema.field(name), value, below, kept);
+                            prune(schema.field(name), value, child, kept);
                         }
                     }
                 }
@@ -159,13 +156,13 @@ pub(crate) fn prune(schema: Schema<'_>, value: &mut Json, last: &Fields, kept: &
                 let Ok(elem) = elem_of(schema, item) else {
                     return true;
                 };
-                let Some(below) = last.children.get(&elem) else {
+                let Some(child) = last.children.get(&elem) else {
                     return true;
                 };
                 let Some(kept) = kept.children.get(&elem) else {
                     return false;
                 };
-                prune(schema.item(), item, below, kept);
+                prune(schema.item(), item, child, kept);
                 true
             });
         }
@@ -173,7 +170,6 @@ pub(crate) fn prune(schema: Schema<'_>, value: &mut Json, last: &Fields, kept: &
     }
 }
 
-/// What changed from `old` to `new`.
 pub(crate) fn compare(schema: Schema<'_>, old: &Json, new: &Json) -> Changes {
     let mut out = Changes::default();
     if old == new {
@@ -183,11 +179,11 @@ pub(crate) fn compare(schema: Schema<'_>, old: &Json, new: &Json) -> Changes {
         (Json::Object(before), Json::Object(after)) if !schema.is_atomic_map() => {
             for (name, value) in after {
                 let elem = Elem::Field(name.clone());
-                one(&mut out, elem, schema.field(name), before.get(name), Some(value));
+                compare_child(&mut out, elem, schema.field(name), before.get(name), Some(value));
             }
             for (name, value) in before.iter().filter(|(name, _)| !after.contains_key(*name)) {
                 let elem = Elem::Field(name.clone());
-                one(&mut out, elem, schema.field(name), Some(value), None);
+                compare_child(&mut out, elem, schema.field(name), Some(value), None);
             }
         }
         (Json::Array(before), Json::Array(after)) if schema.list() != List::Atomic => {
@@ -205,14 +201,14 @@ fn compare_lists(out: &mut Changes, schema: Schema<'_>, before: &[(Elem, &Json)]
     let find = |items: &[(Elem, &Json)], elem: &Elem| items.iter().position(|(e, _)| e == elem);
     for (elem, value) in after {
         let old = find(before, elem).map(|n| before[n].1);
-        one(out, elem.clone(), schema.item(), old, Some(value));
+        compare_child(out, elem.clone(), schema.item(), old, Some(value));
     }
     for (elem, value) in before.iter().filter(|(elem, _)| find(after, elem).is_none()) {
-        one(out, elem.clone(), schema.item(), Some(value), None);
+        compare_child(out, elem.clone(), schema.item(), Some(value), None);
     }
 }
 
-fn one(out: &mut Changes, elem: Elem, schema: Schema<'_>, old: Option<&Json>, new: Option<&Json>) {
+fn compare_child(out: &mut Changes, elem: Elem, schema: Schema<'_>, old: Option<&Json>, new: Option<&Json>) {
     let whole = |value: &Json| {
         let mut fields = match elem {
             Elem::Value(_) => Fields::leaf(),
@@ -223,9 +219,9 @@ fn one(out: &mut Changes, elem: Elem, schema: Schema<'_>, old: Option<&Json>, ne
     };
     match (old, new) {
         (Some(old), Some(new)) => {
-            let below = compare(schema, old, new);
-            out.changed.put(elem.clone(), below.changed);
-            out.removed.put(elem, below.removed);
+            let child = compare(schema, old, new);
+            out.changed.put(elem.clone(), child.changed);
+            out.removed.put(elem, child.removed);
         }
         (None, Some(new)) => out.changed.put(elem.clone(), whole(new)),
         (Some(old), None) => out.removed.put(elem.clone(), whole(old)),
@@ -246,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_with_keys_merge_by_them_and_keep_their_order() {
+    fn merges_keyed_lists_and_keeps_order() {
         let kind = deployment();
         let live = json!({"spec": {"containers": [
             {"name": "a", "image": "1", "x": 1}, {"name": "foreign"}, {"name": "b"}]}});
@@ -260,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn what_its_only_owner_drops_goes_with_what_servers_filled_in() {
+    fn prunes_dropped_field_with_its_defaults() {
         let kind = deployment();
         let schema = Schema::builtin(&kind);
         let mut value = json!({"spec": {"probe": {"path": "/", "filled": 1}, "other": 1, "mine": 2}});
@@ -271,15 +267,15 @@ mod tests {
     }
 
     #[test]
-    fn an_item_without_its_key_is_refused_and_named() {
+    fn rejects_list_item_without_key() {
         let kind = deployment();
         let config = json!({"spec": {"containers": [{"image": "1"}]}});
-        let why = fields_of(Schema::builtin(&kind), &config, "").unwrap_err();
-        assert!(why.contains(".spec.containers") && why.contains("name"), "{why}");
+        let error = fields_of(Schema::builtin(&kind), &config, "").unwrap_err();
+        assert!(error.contains(".spec.containers") && error.contains("name"), "{error}");
     }
 
     #[test]
-    fn a_changed_item_is_named_by_its_key() {
+    fn identifies_changed_item_by_key() {
         let kind = deployment();
         let old = json!({"spec": {"containers": [{"name": "a", "image": "1"}]}});
         let new = json!({"spec": {"containers": [{"name": "a", "image": "2"}]}});

@@ -1,4 +1,4 @@
-//! Merge patches and lists of whole objects.
+//! Simulates JSON merge patches, the scale subresource, and lists of full objects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use crate::fault::Verb;
 use crate::managed_fields::Editor;
 use crate::state::{State, fail};
 
-/// What a patch is about, and what must hold before it is done.
-pub(crate) struct Patched<'a> {
+/// The object to patch, and its preconditions.
+pub(crate) struct PatchTarget<'a> {
     pub(crate) identity: &'a Identity,
     pub(crate) version: &'a str,
     pub(crate) uid: &'a str,
@@ -20,20 +20,22 @@ pub(crate) struct Patched<'a> {
 }
 
 impl State {
-    /// A JSON merge patch under preconditions.
-    pub(crate) fn patch(&mut self, what: &Patched<'_>, patch: &Json, now: u64) -> Result<Outcome, Failure> {
-        self.hinder(Verb::Patch, what.identity)?;
-        let kind = Kind { kind: what.identity.kind.clone(), version: what.version.into() };
+    pub(crate) fn patch(&mut self, target: &PatchTarget<'_>, patch: &Json, now: u64) -> Result<Outcome, Failure> {
+        self.check_faults(Verb::Patch, target.identity)?;
+        let kind = Kind { kind: target.identity.kind.clone(), version: target.version.into() };
         let resolved = self.resolve(&kind)?;
-        let identity = resolved.scoped(what.identity)?;
+        let identity = resolved.scoped(target.identity)?;
         let Some(old) = self.object(&identity) else {
-            return Err(fail(Reason::Conflict, format!("{} {:?} is gone", resolved.named(), identity.name)));
+            return Err(fail(
+                Reason::Conflict,
+                format!("{} {:?} no longer exists", resolved.qualified_name(), identity.name),
+            ));
         };
         let is = |field: &str, wanted: &str| old["metadata"][field].as_str() == Some(wanted);
-        if !is("uid", what.uid) || !is("resourceVersion", what.resource_version) {
+        if !is("uid", target.uid) || !is("resourceVersion", target.resource_version) {
             let message = format!(
                 "Operation cannot be fulfilled on {} {:?}: the object has been modified",
-                resolved.named(),
+                resolved.qualified_name(),
                 identity.name
             );
             return Err(fail(Reason::Conflict, message));
@@ -42,16 +44,15 @@ impl State {
         Ok(Outcome::Patched(live.with_status(resolved.status)))
     }
 
-    /// Scales an object as an autoscaler does: by its subresource.
+    /// Scales an object through the scale subresource, as an autoscaler does.
     ///
     /// # Errors
-    /// There is no such object, or it can't be scaled.
+    /// The object does not exist or cannot be scaled.
     pub fn scale(&mut self, identity: &Identity, manager: &str, replicas: u32, now: u64) -> Result<(), Failure> {
         let change = |object: &mut Json| object["spec"]["replicas"] = replicas.into();
         self.edit_by(Editor { manager, subresource: "scale" }, identity, change, now).map(drop)
     }
 
-    /// Whole objects of a kind.
     pub(crate) fn list(
         &mut self,
         kind: &Kind,
@@ -60,16 +61,16 @@ impl State {
         labels: &BTreeMap<String, String>,
     ) -> Result<Outcome, Failure> {
         let of_all = Identity { kind: kind.kind.clone(), namespace: namespace.into(), name: name.into() };
-        self.hinder(Verb::List, &of_all)?;
+        self.check_faults(Verb::List, &of_all)?;
         self.resolve(kind)?;
-        let fits = |identity: &Identity| {
+        let is_match = |identity: &Identity| {
             identity.kind == kind.kind
                 && (namespace.is_empty() || identity.namespace == namespace)
                 && (name.is_empty() || identity.name == name)
         };
         let has_labels =
             |object: &Json| labels.iter().all(|(key, value)| object::label(object, key) == Some(value.as_str()));
-        let identities = self.identities().filter(|identity| fits(identity));
+        let identities = self.identities().filter(|identity| is_match(identity));
         let objects = identities.filter_map(|identity| self.object(identity)).filter(has_labels);
         Ok(Outcome::Listed(objects.take(limits::LIST_PAGES_MAX * limits::LIST_OBJECTS_MAX).map(Arc::new).collect()))
     }
@@ -101,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_merge_patch_sets_removes_and_replaces_lists() {
+    fn merge_patch_sets_removes_and_replaces_lists() {
         let mut object = json!({"a": {"b": 1, "c": [1, 2]}, "d": "x"});
         merge_patch(&mut object, &json!({"a": {"b": null, "c": [3], "e": {"f": null}}, "d": {"g": true}}));
         assert_eq!(object, json!({"a": {"c": [3], "e": {}}, "d": {"g": true}}));

@@ -1,4 +1,4 @@
-//! What the spoke says in its cluster: Events and the ConfigMap with how it stands.
+//! Writes Kubernetes Events and the status ConfigMap to the in-memory cluster.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use crate::state::{State, time};
 const MANAGER: &str = "drover-spoke";
 
 impl State {
-    /// Writes the ConfigMap; see [`spoke_core::port::Cluster::publish`].
+    /// Applies the status ConfigMap.
     ///
     /// # Errors
-    /// A fault that a test put there.
+    /// An injected fault.
     pub fn publish(&mut self, data: &BTreeMap<String, String>, now_millis: u64) -> Result<(), Failure> {
         self.ensure_namespace(SYSTEM_NAMESPACE, now_millis)?;
         let manifest = json!({
@@ -24,11 +24,10 @@ impl State {
         self.apply(&manifest, MANAGER, false, now_millis).map(drop)
     }
 
-    /// Makes an Event of a note, in the place of the oldest where there are too many; see
-    /// [`spoke_core::port::Cluster::tell`].
+    /// Creates an Event, and deletes the oldest one if there are too many.
     ///
     /// # Errors
-    /// A fault that a test put there, or the namespace of the object is gone.
+    /// An injected fault, or the object's namespace does not exist.
     pub fn tell(&mut self, note: &Note, now_millis: u64) -> Result<(), Failure> {
         let status = Identity {
             kind: GroupKind::of("v1", "ConfigMap"),
@@ -77,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_do_not_pile_up() {
+    fn number_of_events_is_bounded() {
         let mut state = State::new("edge-1");
         let note = |number: u64| Note {
             about: About::Status,
@@ -92,11 +91,11 @@ mod tests {
             state.tell(&note(number), number).unwrap();
         }
         let events = GroupKind::of("v1", "Event");
-        let mut told: Vec<u64> = state
+        let mut kept: Vec<u64> = state
             .of_kind(&events)
             .map(|(_, stored)| stored.json()["message"].as_str().unwrap().parse().unwrap())
             .collect();
-        told.sort_unstable();
-        assert_eq!((told.len(), told[0]), (limits::MEMORY_EVENTS_MAX, 20));
+        kept.sort_unstable();
+        assert_eq!((kept.len(), kept[0]), (limits::MEMORY_EVENTS_MAX, 20));
     }
 }

@@ -1,4 +1,4 @@
-//! Which kinds the cluster serves, and what is known of them.
+//! Resolves a kind to its built-in or custom definition, which drives defaulting and validation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ pub(crate) struct Resolved {
     pub(crate) kind: Kind,
     pub(crate) plural: String,
     pub(crate) namespaced: bool,
-    /// Whether changes of the spec are counted in `metadata.generation`.
+    /// Whether spec changes increment `metadata.generation`.
     pub(crate) generation: bool,
-    /// Whether status is written through a subresource of its own.
+    /// Whether the kind has a status subresource.
     pub(crate) status: bool,
     body: Body,
 }
@@ -33,7 +33,6 @@ enum Body {
 }
 
 impl State {
-    /// Finds a kind that is served.
     pub(crate) fn resolve(&self, kind: &Kind) -> Result<Resolved, Failure> {
         if let Some(builtin) = kinds::find(&kind.kind)
             && builtin.versions.contains(&kind.version.as_str())
@@ -47,10 +46,10 @@ impl State {
                 body: Body::Builtin(builtin),
             });
         }
-        let custom = self.customs.get(&kind.kind);
+        let custom = self.custom_kinds.get(&kind.kind);
         let found = custom.and_then(|custom| Some((custom, custom.versions.get(&kind.version)?)));
         let Some((custom, version)) = found else {
-            let message = format!("the server has no kind {} at version {}", kind.kind, kind.version);
+            let message = format!("the API server does not serve kind {} at version {}", kind.kind, kind.version);
             return Err(fail(Reason::NoSuchKind, message));
         };
         Ok(Resolved {
@@ -63,11 +62,12 @@ impl State {
         })
     }
 
-    /// Finds a kind at a version, or, where that is served no more, at another one, for requests to which that is all one.
+    /// Resolves a kind, falling back to another version if the requested one is no longer served. For requests that
+    /// work at any version.
     pub(crate) fn resolve_served(&self, kind: &Kind) -> Result<Resolved, Failure> {
         let any = || {
             let builtin = kinds::find(&kind.kind).and_then(|builtin| builtin.versions.first().map(|v| (*v).to_owned()));
-            builtin.or_else(|| self.customs.get(&kind.kind)?.versions.keys().next().cloned())
+            builtin.or_else(|| self.custom_kinds.get(&kind.kind)?.versions.keys().next().cloned())
         };
         self.resolve(kind).or_else(|failure| match any() {
             Some(version) => self.resolve(&Kind { version, ..kind.clone() }),
@@ -75,22 +75,22 @@ impl State {
         })
     }
 
-    /// Kinds that are served, each at one version.
+    /// All served kinds, each at one version.
     #[must_use]
     pub fn kinds(&self) -> BTreeSet<Kind> {
         let builtins = kinds::BUILTINS.iter().filter_map(|builtin| {
             Some(Kind { kind: builtin.group_kind(), version: (*builtin.versions.first()?).into() })
         });
-        let customs = self.customs.values().filter_map(|custom| {
+        let custom_kinds = self.custom_kinds.values().filter_map(|custom| {
             Some(Kind { kind: custom.kind.clone(), version: custom.versions.keys().next()?.clone() })
         });
-        builtins.chain(customs).collect()
+        builtins.chain(custom_kinds).collect()
     }
 }
 
 impl Resolved {
-    /// `deployments.apps`, as messages name it.
-    pub(crate) fn named(&self) -> String {
+    /// The name used in messages, such as `deployments.apps`.
+    pub(crate) fn qualified_name(&self) -> String {
         if self.kind.kind.group.is_empty() {
             self.plural.clone()
         } else {
@@ -98,7 +98,6 @@ impl Resolved {
         }
     }
 
-    /// How its lists and maps merge.
     pub(crate) fn schema(&self) -> Schema<'_> {
         match &self.body {
             Body::Builtin(_) => Schema::builtin(&self.kind.kind),
@@ -106,35 +105,35 @@ impl Resolved {
         }
     }
 
-    /// The identity as it is kept: without namespace where the kind has none.
+    /// Normalizes an identity: cluster-scoped kinds have no namespace, and namespaced kinds require one.
     pub(crate) fn scoped(&self, identity: &Identity) -> Result<Identity, Failure> {
         let mut identity = identity.clone();
         if !self.namespaced {
             identity.namespace.clear();
         } else if identity.namespace.is_empty() {
-            let message = format!("{identity}: metadata.namespace: Required value: the kind lives in namespaces");
+            let message = format!("{identity}: metadata.namespace: Required value: the kind is namespaced");
             return Err(fail(Reason::Invalid, message));
         }
         Ok(identity)
     }
 
-    /// Refuses a manifest that names fields which the kind does not have.
+    /// Rejects a manifest with unknown fields or values of the wrong type.
     pub(crate) fn check_types(&self, manifest: &Json) -> Result<(), String> {
         match &self.body {
             Body::Builtin(builtin) => validate::types(builtin, manifest),
-            Body::Custom(schema) => crd::undeclared(schema, manifest, ""),
+            Body::Custom(schema) => crd::check_types(schema, manifest, ""),
         }
     }
 
-    /// Fills in defaults and drops what the kind does not keep.
-    pub(crate) fn fill(&self, object: &mut Json, rank: u64) {
+    /// Sets defaults and prunes unknown fields.
+    pub(crate) fn set_defaults(&self, object: &mut Json, revision: u64) {
         match &self.body {
-            Body::Builtin(builtin) => crate::defaults::fill(builtin.kind, object, rank),
-            Body::Custom(schema) => crd::shape(schema, object),
+            Body::Builtin(builtin) => crate::defaults::set_defaults(builtin.kind, object, revision),
+            Body::Custom(schema) => crd::prune_and_default(schema, object),
         }
     }
 
-    /// Refuses an object, or a change of it; the field and why.
+    /// Validates a new or updated object. The error names the field.
     pub(crate) fn check(&self, old: Option<&Json>, new: &Json) -> Result<(), String> {
         validate::object(&self.kind.kind, new)?;
         if let Body::Custom(schema) = &self.body {
@@ -144,7 +143,6 @@ impl Resolved {
     }
 }
 
-/// The identity of a namespace.
 pub(crate) fn namespace_identity(name: &str) -> Identity {
     Identity {
         kind: GroupKind { group: String::new(), kind: "Namespace".into() },

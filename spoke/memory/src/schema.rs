@@ -1,45 +1,42 @@
-//! How lists and maps merge: what server-side apply needs to know of a kind's schema.
+//! The schema information that server-side apply needs: how the lists and maps of a kind are merged.
 
 use proto_model::GroupKind;
 use serde_json::Value as Json;
 
-/// A place in a kind's schema.
+/// A position in a kind's schema.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Schema<'a> {
-    /// In a built-in kind, known by the name of the field and of the field around it.
+    /// A position in a built-in kind, identified by the names of the field and its parent.
     Builtin {
-        /// Whose schema.
         kind: &'a GroupKind,
-        /// The field around this one; empty at the top.
+        /// Empty at the top level.
         parent: &'a str,
-        /// This field; empty at the top and for items of lists.
+        /// Empty at the top level and for list items.
         name: &'a str,
     },
-    /// In a custom kind: its `openAPIV3Schema` at this place.
+    /// A position in the `openAPIV3Schema` of a custom kind.
     Custom {
-        /// Whose schema.
         kind: &'a GroupKind,
-        /// The schema.
         schema: &'a Json,
-        /// Whether this is the object itself, whose metadata is every object's.
+        /// Whether this is the top level, where `metadata` follows the built-in schema.
         root: bool,
     },
-    /// Nothing is known: maps merge, lists do not.
+    /// No schema: maps are merged and lists are atomic.
     Free,
 }
 
-/// How a list merges.
+/// The merge strategy of a list, as in `x-kubernetes-list-type`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum List {
     /// As one value.
     Atomic,
     /// As a set of scalars.
     Set,
-    /// Item by item, found by these keys.
+    /// Item by item, matched by these keys.
     Map(Vec<String>),
 }
 
-/// Maps of built-in kinds that are one value: selectors and references.
+/// Atomic maps of built-in kinds: selectors and references.
 const ATOMIC_MAPS: &[&str] = &[
     "selector",
     "nodeSelector",
@@ -59,12 +56,10 @@ const ATOMIC_MAPS: &[&str] = &[
 ];
 
 impl<'a> Schema<'a> {
-    /// The schema of a built-in kind.
     pub(crate) fn builtin(kind: &'a GroupKind) -> Self {
         Self::Builtin { kind, parent: "", name: "" }
     }
 
-    /// The schema below a field.
     pub(crate) fn field(self, name: &'a str) -> Self {
         match self {
             Self::Builtin { kind, parent, name: own } => {
@@ -72,17 +67,16 @@ impl<'a> Schema<'a> {
             }
             Self::Custom { kind, root: true, .. } if name == "metadata" => Self::Builtin { kind, parent: "", name },
             Self::Custom { kind, schema, .. } => {
-                let below = schema
+                let child = schema
                     .get("properties")
                     .and_then(|p| p.get(name))
                     .or_else(|| schema.get("additionalProperties").filter(|a| a.is_object()));
-                below.map_or(Self::Free, |schema| Self::Custom { kind, schema, root: false })
+                child.map_or(Self::Free, |schema| Self::Custom { kind, schema, root: false })
             }
             Self::Free => Self::Free,
         }
     }
 
-    /// The schema of a list's items.
     pub(crate) fn item(self) -> Self {
         match self {
             Self::Builtin { kind, name, .. } => Self::Builtin { kind, parent: name, name: "" },
@@ -93,7 +87,6 @@ impl<'a> Schema<'a> {
         }
     }
 
-    /// How a list at this place merges.
     pub(crate) fn list(self) -> List {
         match self {
             Self::Builtin { kind, parent, name } => builtin_list(kind, parent, name),
@@ -114,7 +107,6 @@ impl<'a> Schema<'a> {
         }
     }
 
-    /// Whether a map at this place is one value.
     pub(crate) fn is_atomic_map(self) -> bool {
         match self {
             Self::Builtin { parent, name, .. } => {
@@ -125,7 +117,7 @@ impl<'a> Schema<'a> {
         }
     }
 
-    /// What a key of a list's item counts as where it is left out.
+    /// The default for a list key that an item omits.
     pub(crate) fn key_default(self, key: &str) -> Option<Json> {
         match self {
             Self::Builtin { name: "ports", .. } if key == "protocol" => Some("TCP".into()),

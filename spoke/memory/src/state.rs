@@ -1,4 +1,4 @@
-//! The cluster as a value: objects, counters, timers and watches.
+//! [`State`], the deterministic core of the in-memory cluster: objects, resourceVersions, timers and watches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,18 +9,18 @@ use spoke_core::port::{Failure, Kind, Live, OWNER_LABEL, Op, Outcome, Reason};
 
 use crate::crd::Custom;
 use crate::fault::{Fault, Verb};
-use crate::patch::Patched;
+use crate::patch::PatchTarget;
 use crate::resolve::{Resolved, namespace_identity};
 use crate::watch::{Subscriber, Subscription};
 
-/// How fast a cluster is.
+/// Delays of the simulated controllers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// From a change of a workload to its being available or complete, in milliseconds.
+    /// From a workload change until it is available or complete.
     pub progress_millis: u64,
-    /// From a definition to its kind being served, in milliseconds.
+    /// From the creation of a CRD until its kind is served.
     pub establish_millis: u64,
-    /// From the deletion of a namespace or definition to its end, in milliseconds.
+    /// From the deletion of a namespace or CRD until it is removed.
     pub terminate_millis: u64,
 }
 
@@ -30,30 +30,29 @@ impl Default for Settings {
     }
 }
 
-/// What becomes of a workload, for tests.
+/// A scripted outcome for a workload, for tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Script {
-    /// It never gets ready.
+    /// The workload never becomes ready.
     Stall,
     /// Its controller reports failure.
     Fail,
 }
 
-/// What changed since it was last asked for, so that it can be written down.
+/// A change to persist in the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// An object is new or changed: its body, and since when its spec is as it is (milliseconds).
+    /// An object was created or updated: its body, and the time of its last spec change in Unix milliseconds.
     Put(Identity, Arc<[u8]>, u64),
-    /// An object is gone.
     Removed(Identity),
 }
 
-/// An object as it is kept: as text, since a value takes many times the memory.
+/// A stored object. It is kept serialized, because parsed JSON takes many times the memory.
 #[derive(Clone, Debug)]
 pub(crate) struct Stored {
     pub(crate) body: Arc<[u8]>,
     pub(crate) uid: String,
-    /// Whether it carries the owner label.
+    /// Whether it has the owner label.
     pub(crate) labelled: bool,
     /// When its spec last changed, in milliseconds.
     pub(crate) since: u64,
@@ -65,15 +64,14 @@ impl Stored {
     }
 }
 
-/// A cluster.
 #[derive(Clone, Debug)]
 pub struct State {
     pub(crate) name: String,
-    /// The last resourceVersion; uids are made from it too.
+    /// The last resourceVersion. uids are derived from it too.
     pub(crate) revision: u64,
     pub(crate) objects: BTreeMap<Identity, Stored>,
-    pub(crate) customs: BTreeMap<GroupKind, Custom>,
-    /// When the controllers look at an object again, in milliseconds.
+    pub(crate) custom_kinds: BTreeMap<GroupKind, Custom>,
+    /// When the controllers next process each object, in milliseconds.
     pub(crate) timers: BTreeSet<(u64, Identity)>,
     pub(crate) subscribers: BTreeMap<Subscriber, Subscription>,
     pub(crate) faults: Vec<Fault>,
@@ -81,7 +79,6 @@ pub struct State {
     pub(crate) reachable: bool,
     lease: Option<(String, u64)>,
     pub(crate) changes: Option<BTreeSet<Identity>>,
-    /// How fast it is.
     pub settings: Settings,
 }
 
@@ -89,12 +86,12 @@ pub struct State {
 const NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
 
 impl State {
-    /// A new cluster. Clusters of different names have different uids.
+    /// Clusters with different names get different uids.
     #[must_use]
     pub fn new(name: &str) -> Self {
         let mut state = Self::bare(name);
         for namespace in NAMESPACES {
-            state.make_namespace(namespace, "kube-apiserver", 0);
+            state.create_namespace(namespace, "kube-apiserver", 0);
         }
         state
     }
@@ -104,7 +101,7 @@ impl State {
             name: name.into(),
             revision: 0,
             objects: BTreeMap::new(),
-            customs: BTreeMap::new(),
+            custom_kinds: BTreeMap::new(),
             timers: BTreeSet::new(),
             subscribers: BTreeMap::new(),
             faults: Vec::new(),
@@ -116,7 +113,7 @@ impl State {
         }
     }
 
-    /// A cluster as its changes, in their order, left it; `revision` is where it stood.
+    /// Restores a cluster from its changes, in order, and its last resourceVersion.
     #[must_use]
     pub fn replay(name: &str, revision: u64, changes: Vec<Change>, now_millis: u64) -> Self {
         let mut state = Self::bare(name);
@@ -134,7 +131,7 @@ impl State {
         }
         let all: Vec<Identity> = state.objects.keys().cloned().collect();
         for identity in all {
-            state.learn(&identity);
+            state.register_crd(&identity);
             state.timers.insert((now_millis, identity));
         }
         state
@@ -152,32 +149,32 @@ impl State {
         self.revision
     }
 
-    /// Carries out one request. `now_millis` is the time since 1970.
+    /// Executes one request. `now_millis` is Unix time.
     pub fn execute(&mut self, op: &Op, now_millis: u64) -> Outcome {
-        let done = match op {
+        let result = match op {
             Op::Discover(kind) => self.discover(kind),
             Op::Get { identity, version } => self.read(identity, version),
             Op::Apply { manifest, manager, dry_run } => {
                 self.apply(manifest, manager, *dry_run, now_millis).map(Outcome::Applied)
             }
-            // Nothing is owned by anything here, so that nothing goes along.
+            // There is no garbage collector, so dependents are never deleted.
             Op::Delete { identity, version, uid, resource_version, orphan: _ } => {
                 self.delete(identity, version, uid, resource_version, now_millis)
             }
             Op::Patch { identity, version, uid, resource_version, patch } => {
-                self.patch(&Patched { identity, version, uid, resource_version }, patch, now_millis)
+                self.patch(&PatchTarget { identity, version, uid, resource_version }, patch, now_millis)
             }
             Op::List { kind, namespace, name, labels } => self.list(kind, namespace, name, labels),
             Op::EnsureNamespace(name) => self.ensure_namespace(name, now_millis),
             Op::Contents { of, inventoried } => self.contents(of, inventoried),
-            // No rights are kept here: whoever asks may.
+            // There is no RBAC, so impersonation has no effect.
             Op::As(_, op) => return self.execute(op, now_millis),
         };
-        done.unwrap_or_else(Outcome::Failed)
+        result.unwrap_or_else(Outcome::Failed)
     }
 
     fn discover(&mut self, kind: &Kind) -> Result<Outcome, Failure> {
-        self.hinder(
+        self.check_faults(
             Verb::Discover,
             &Identity { kind: kind.kind.clone(), namespace: String::new(), name: String::new() },
         )?;
@@ -186,7 +183,7 @@ impl State {
 
     fn read(&mut self, identity: &Identity, version: &str) -> Result<Outcome, Failure> {
         let kind = Kind { kind: identity.kind.clone(), version: version.into() };
-        self.hinder(Verb::Get, identity)?;
+        self.check_faults(Verb::Get, identity)?;
         let resolved = self.resolve_served(&kind)?;
         let identity = resolved.scoped(identity)?;
         Ok(Outcome::Got(
@@ -202,11 +199,11 @@ impl State {
         resource_version: &str,
         now: u64,
     ) -> Result<Outcome, Failure> {
-        self.hinder(Verb::Delete, identity)?;
+        self.check_faults(Verb::Delete, identity)?;
         let kind = Kind { kind: identity.kind.clone(), version: version.into() };
         let resolved = match self.resolve_served(&kind) {
             Ok(resolved) => resolved,
-            // Where the kind does not exist, no object of it does.
+            // If the kind does not exist, neither does the object.
             Err(failure) if failure.reason == Reason::NoSuchKind => return Ok(Outcome::Deleted),
             Err(failure) => return Err(failure),
         };
@@ -216,11 +213,11 @@ impl State {
         };
         let object = stored.json();
         let present = object["metadata"]["resourceVersion"].as_str().unwrap_or_default();
-        for (what, wanted, found) in [("UID", uid, &*stored.uid), ("ResourceVersion", resource_version, present)] {
+        for (field, wanted, found) in [("UID", uid, &*stored.uid), ("ResourceVersion", resource_version, present)] {
             if wanted != found {
                 let message = format!(
-                    "Operation cannot be fulfilled on {} {:?}: the {what} in the precondition ({wanted}) does not match the {what} in record ({found})",
-                    resolved.named(),
+                    "Operation cannot be fulfilled on {} {:?}: the {field} in the precondition ({wanted}) does not match the {field} in record ({found})",
+                    resolved.qualified_name(),
                     identity.name,
                 );
                 return Err(fail(Reason::Conflict, message));
@@ -236,25 +233,25 @@ impl State {
 
     pub(crate) fn ensure_namespace(&mut self, name: &str, now: u64) -> Result<Outcome, Failure> {
         let identity = namespace_identity(name);
-        self.hinder(Verb::Namespace, &identity)?;
+        self.check_faults(Verb::Namespace, &identity)?;
         if let Some(stored) = self.objects.get(&identity) {
             return if is_deleting(&stored.json()) { Err(terminating(name)) } else { Ok(Outcome::NamespaceReady) };
         }
         crate::validate::object(&identity.kind, &json!({"metadata": {"name": name}}))
-            .map_err(|why| fail(Reason::Invalid, format!("Namespace {name:?} is invalid: {why}")))?;
-        self.make_namespace(name, "drover-spoke", now);
+            .map_err(|reason| fail(Reason::Invalid, format!("Namespace {name:?} is invalid: {reason}")))?;
+        self.create_namespace(name, "drover-spoke", now);
         Ok(Outcome::NamespaceReady)
     }
 
-    fn make_namespace(&mut self, name: &str, manager: &str, now: u64) {
+    fn create_namespace(&mut self, name: &str, manager: &str, now: u64) {
         let manifest = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
         if let Err(failure) = self.create(&manifest, manager, now) {
-            // Only a name could be refused, and both callers checked it.
+            // Only the name could be invalid, and both callers pass a valid one.
             debug_assert!(false, "{failure}");
         }
     }
 
-    /// Takes or renews the lease; see [`spoke_core::port::Cluster::lease`].
+    /// Acquires, renews or releases the lease; see [`spoke_core::port::Cluster::lease`].
     pub fn lease(&mut self, holder: &str, secs: u32, now_millis: u64) -> bool {
         match &self.lease {
             Some((other, until)) if other != holder && *until > now_millis => false,
@@ -269,12 +266,12 @@ impl State {
         }
     }
 
-    /// From now on, changes are kept for [`State::take_changes`].
+    /// Starts recording changes for [`State::take_changes`].
     pub fn track_changes(&mut self) {
         self.changes.get_or_insert_with(BTreeSet::new);
     }
 
-    /// What changed since the last call, once tracking was asked for.
+    /// The changes since the last call. Empty unless tracking is enabled.
     pub fn take_changes(&mut self) -> Vec<Change> {
         let changed = self.changes.as_mut().map(std::mem::take).unwrap_or_default();
         changed
@@ -286,7 +283,7 @@ impl State {
             .collect()
     }
 
-    /// Everything that is there, as changes.
+    /// All objects, as changes.
     #[must_use]
     pub fn all(&self) -> Vec<Change> {
         let put =
@@ -294,8 +291,8 @@ impl State {
         self.objects.iter().map(put).collect()
     }
 
-    /// Refuses where the namespace of an object that is to be made is missing or going.
-    pub(crate) fn namespace_takes(&self, resolved: &Resolved, identity: &Identity) -> Result<(), Failure> {
+    /// Rejects a new object whose namespace is missing or terminating.
+    pub(crate) fn check_namespace(&self, resolved: &Resolved, identity: &Identity) -> Result<(), Failure> {
         if identity.namespace.is_empty() {
             return Ok(());
         }
@@ -305,7 +302,7 @@ impl State {
                 Reason::Terminating,
                 format!(
                     "{} {:?} is forbidden: unable to create new content in namespace {} because it is being terminated",
-                    resolved.named(),
+                    resolved.qualified_name(),
                     identity.name,
                     identity.namespace
                 ),
@@ -325,7 +322,7 @@ pub(crate) fn stored(object: &Json, body: Arc<[u8]>, since: u64) -> Stored {
     }
 }
 
-/// The object as the spoke sees it.
+/// Converts a stored object to the form that the spoke receives.
 pub(crate) fn live(kind: &Kind, stored: &Stored, whole: bool) -> Live {
     let mut object = stored.json();
     object["apiVersion"] = api_version(kind).into();
@@ -337,7 +334,6 @@ pub(crate) fn live(kind: &Kind, stored: &Stored, whole: bool) -> Live {
     }
 }
 
-/// `apiVersion` of a kind.
 pub(crate) fn api_version(kind: &Kind) -> String {
     if kind.kind.group.is_empty() { kind.version.clone() } else { format!("{}/{}", kind.kind.group, kind.version) }
 }
@@ -351,10 +347,13 @@ pub(crate) fn fail(reason: Reason, message: impl Into<String>) -> Failure {
 }
 
 fn terminating(name: &str) -> Failure {
-    fail(Reason::Terminating, format!("namespace {name:?} is being terminated; it can be made again once it is gone"))
+    fail(
+        Reason::Terminating,
+        format!("namespace {name:?} is being terminated; it can be recreated once its deletion completes"),
+    )
 }
 
-/// A time as the API writes it, to the second.
+/// Formats a timestamp as the API does, to the second.
 pub(crate) fn time(millis: u64) -> String {
     let secs = i64::try_from(millis / 1000).unwrap_or(i64::MAX);
     jiff::Timestamp::from_second(secs).map(|t| t.to_string()).unwrap_or_default()

@@ -1,18 +1,15 @@
-//! The status that controllers write.
+//! Builds the `status` that each simulated controller writes.
 
 use proto_model::GroupKind;
 use serde_json::{Map, Value as Json, json};
 
 use crate::state::time;
 
-/// How far a controller has come.
+/// The progress of a simulated controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// It has seen the object.
-    Begun,
-    /// All is as the spec asks.
+    Progressing,
     Ready,
-    /// It gave up.
     Failed,
 }
 
@@ -22,14 +19,14 @@ pub(crate) fn condition(object: &Json, kind: &str) -> bool {
     conditions.is_some_and(|all| all.iter().any(|c| c["type"] == kind && c["status"] == "True"))
 }
 
-fn one(kind: &str, status: bool, reason: &str, at: u64) -> Json {
+fn new_condition(kind: &str, status: bool, reason: &str, at: u64) -> Json {
     json!({
         "type": kind, "status": if status { "True" } else { "False" },
         "reason": reason, "message": "", "lastTransitionTime": time(at),
     })
 }
 
-/// The status of a definition whose kind is served.
+/// The status of an established CRD.
 pub(crate) fn established(definition: &Json, at: u64) -> Json {
     let versions = definition["spec"]["versions"].as_array();
     let stored: Vec<Json> = versions
@@ -41,24 +38,24 @@ pub(crate) fn established(definition: &Json, at: u64) -> Json {
     json!({
         "acceptedNames": definition["spec"]["names"],
         "conditions": [
-            one("NamesAccepted", true, "NoConflicts", at),
-            one("Established", true, "InitialNamesAccepted", at),
+            new_condition("NamesAccepted", true, "NoConflicts", at),
+            new_condition("Established", true, "InitialNamesAccepted", at),
         ],
         "storedVersions": stored,
     })
 }
 
-/// The status of an object at a stage, or `None` for kinds without a controller. `begun` and
-/// `ended` are the times of the stages, in milliseconds.
-pub(crate) fn of(kind: &GroupKind, object: &Json, stage: Stage, begun: u64, ended: u64) -> Option<Json> {
+/// The status of an object at a stage, or `None` for kinds without a controller. `started` and `ended` are in Unix
+/// milliseconds.
+pub(crate) fn of(kind: &GroupKind, object: &Json, stage: Stage, started: u64, ended: u64) -> Option<Json> {
     let (spec, old) = (&object["spec"], &object["status"]);
     let generation = &object["metadata"]["generation"];
     Some(match (kind.group.as_str(), kind.kind.as_str()) {
-        ("apps", "Deployment") => deployment(spec, old, generation, stage, begun, ended),
+        ("apps", "Deployment") => deployment(spec, old, generation, stage, started, ended),
         ("apps", "ReplicaSet") => replica_set(spec, generation, stage),
         ("apps", "StatefulSet") => stateful_set(object, stage),
         ("apps", "DaemonSet") => daemon_set(generation, stage),
-        ("batch", "Job") => job(spec, stage, begun, ended),
+        ("batch", "Job") => job(spec, stage, started, ended),
         ("", "PersistentVolumeClaim") => match stage {
             Stage::Ready => json!({
                 "phase": "Bound", "accessModes": spec["accessModes"],
@@ -66,7 +63,7 @@ pub(crate) fn of(kind: &GroupKind, object: &Json, stage: Stage, begun: u64, ende
             }),
             _ => json!({"phase": "Pending"}),
         },
-        ("", "Pod") => pod(stage, begun, ended),
+        ("", "Pod") => pod(stage, started, ended),
         ("", "Service") if spec["type"] == "LoadBalancer" && stage == Stage::Ready => {
             json!({"loadBalancer": {"ingress": [{"ip": spec["clusterIP"], "ipMode": "VIP"}]}})
         }
@@ -76,7 +73,7 @@ pub(crate) fn of(kind: &GroupKind, object: &Json, stage: Stage, begun: u64, ende
             "disruptionsAllowed": 0, "expectedPods": 0,
         }),
         ("apiregistration.k8s.io", "APIService") => {
-            json!({"conditions": [one("Available", stage == Stage::Ready, "Passed", ended)]})
+            json!({"conditions": [new_condition("Available", stage == Stage::Ready, "Passed", ended)]})
         }
         _ => return None,
     })
@@ -86,7 +83,7 @@ fn replicas(spec: &Json) -> u64 {
     spec["replicas"].as_u64().unwrap_or(1)
 }
 
-/// Counters that are left out where they are zero.
+/// Builds counter fields, omitting those that are zero.
 fn counts(n: u64, fields: &[(&str, bool)]) -> Json {
     let shown = fields.iter().filter(|(_, on)| *on && n > 0);
     Json::Object(shown.map(|(name, _)| ((*name).to_owned(), n.into())).collect::<Map<_, _>>())
@@ -119,7 +116,7 @@ fn stateful_set(object: &Json, stage: Stage) -> Json {
     status
 }
 
-/// There is one node.
+/// The simulated cluster has one node.
 fn daemon_set(generation: &Json, stage: Stage) -> Json {
     let ready = stage == Stage::Ready;
     let mut status = json!({
@@ -131,7 +128,7 @@ fn daemon_set(generation: &Json, stage: Stage) -> Json {
     status
 }
 
-fn deployment(spec: &Json, old: &Json, generation: &Json, stage: Stage, begun: u64, ended: u64) -> Json {
+fn deployment(spec: &Json, old: &Json, generation: &Json, stage: Stage, started: u64, ended: u64) -> Json {
     if spec["paused"] == true {
         let mut status = if old.is_object() { old.clone() } else { json!({}) };
         status["observedGeneration"] = generation.clone();
@@ -152,50 +149,50 @@ fn deployment(spec: &Json, old: &Json, generation: &Json, stage: Stage, begun: u
     status["observedGeneration"] = generation.clone();
     let available = ready || n == 0;
     let progress = match stage {
-        Stage::Begun => one("Progressing", true, "ReplicaSetUpdated", begun),
-        Stage::Ready => one("Progressing", true, "NewReplicaSetAvailable", begun),
-        Stage::Failed => one("Progressing", false, "ProgressDeadlineExceeded", ended),
+        Stage::Progressing => new_condition("Progressing", true, "ReplicaSetUpdated", started),
+        Stage::Ready => new_condition("Progressing", true, "NewReplicaSetAvailable", started),
+        Stage::Failed => new_condition("Progressing", false, "ProgressDeadlineExceeded", ended),
     };
     let reason = if available { "MinimumReplicasAvailable" } else { "MinimumReplicasUnavailable" };
-    let at = if available { ended } else { begun };
-    status["conditions"] = json!([one("Available", available, reason, at), progress]);
+    let at = if available { ended } else { started };
+    status["conditions"] = json!([new_condition("Available", available, reason, at), progress]);
     status
 }
 
-fn job(spec: &Json, stage: Stage, begun: u64, ended: u64) -> Json {
+fn job(spec: &Json, stage: Stage, started: u64, ended: u64) -> Json {
     if spec["suspend"] == true {
-        return json!({"conditions": [one("Suspended", true, "JobSuspended", begun)]});
+        return json!({"conditions": [new_condition("Suspended", true, "JobSuspended", started)]});
     }
     let n = spec["completions"].as_u64().unwrap_or(1);
     match stage {
-        Stage::Begun => {
-            json!({"startTime": time(begun), "active": 1, "ready": 0, "terminating": 0})
+        Stage::Progressing => {
+            json!({"startTime": time(started), "active": 1, "ready": 0, "terminating": 0})
         }
         Stage::Ready => json!({
-            "startTime": time(begun), "completionTime": time(ended), "succeeded": n,
+            "startTime": time(started), "completionTime": time(ended), "succeeded": n,
             "ready": 0, "terminating": 0, "uncountedTerminatedPods": {},
             "conditions": [
-                one("SuccessCriteriaMet", true, "CompletionsReached", ended),
-                one("Complete", true, "CompletionsReached", ended),
+                new_condition("SuccessCriteriaMet", true, "CompletionsReached", ended),
+                new_condition("Complete", true, "CompletionsReached", ended),
             ],
         }),
         Stage::Failed => json!({
-            "startTime": time(begun), "failed": 1, "ready": 0, "terminating": 0,
+            "startTime": time(started), "failed": 1, "ready": 0, "terminating": 0,
             "conditions": [
-                one("FailureTarget", true, "BackoffLimitExceeded", ended),
-                one("Failed", true, "BackoffLimitExceeded", ended),
+                new_condition("FailureTarget", true, "BackoffLimitExceeded", ended),
+                new_condition("Failed", true, "BackoffLimitExceeded", ended),
             ],
         }),
     }
 }
 
-fn pod(stage: Stage, begun: u64, ended: u64) -> Json {
+fn pod(stage: Stage, started: u64, ended: u64) -> Json {
     match stage {
-        Stage::Begun => json!({"phase": "Pending", "startTime": time(begun)}),
+        Stage::Progressing => json!({"phase": "Pending", "startTime": time(started)}),
         Stage::Ready => json!({
-            "phase": "Running", "startTime": time(begun),
-            "conditions": [one("Ready", true, "", ended)],
+            "phase": "Running", "startTime": time(started),
+            "conditions": [new_condition("Ready", true, "", ended)],
         }),
-        Stage::Failed => json!({"phase": "Failed", "startTime": time(begun)}),
+        Stage::Failed => json!({"phase": "Failed", "startTime": time(started)}),
     }
 }

@@ -1,4 +1,5 @@
-//! How objects are kept, and all that follows from one being written or going.
+//! Stores and deletes objects, and triggers the consequences: watch events, controller timers, finalizers and CRD
+//! registration.
 
 use std::sync::Arc;
 
@@ -10,14 +11,14 @@ use crate::resolve::namespace_identity;
 use crate::state::{State, Stored, is_deleting, stored, time};
 
 impl State {
-    /// A uid for the next object that is made; the same until something changes.
+    /// The uid for the next new object. It stays the same until the revision changes.
     pub(crate) fn next_uid(&self) -> String {
         let digest = Digest::of_parts([self.name.as_bytes(), &self.revision.to_be_bytes()]);
         let text = digest.to_string();
         format!("{}-{}-4{}-8{}-{}", &text[..8], &text[8..12], &text[13..16], &text[17..20], &text[20..32])
     }
 
-    /// Stores an object and tells all who care; an object whose last finalizer went is erased.
+    /// Stores an object and notifies watches. A terminating object without finalizers is removed instead.
     pub(crate) fn commit(&mut self, identity: &Identity, mut object: Json, spec_changed: bool, now: u64) -> Stored {
         self.revision += 1;
         object["metadata"]["resourceVersion"] = self.revision.to_string().into();
@@ -27,7 +28,7 @@ impl State {
         };
         let body: Arc<[u8]> = object.to_string().into_bytes().into();
         let after = stored(&object, body, since);
-        if is_deleting(&object) && !holds_on(&object) {
+        if is_deleting(&object) && !has_finalizers(&object) {
             self.erase(identity);
             return after;
         }
@@ -40,7 +41,7 @@ impl State {
         after
     }
 
-    /// Takes an object away, whatever its finalizers.
+    /// Removes an object, ignoring its finalizers.
     pub(crate) fn erase(&mut self, identity: &Identity) {
         let Some(before) = self.objects.remove(identity) else {
             return;
@@ -51,17 +52,17 @@ impl State {
         if identity.kind.is("apiextensions.k8s.io", "CustomResourceDefinition")
             && let Some(custom) = Custom::read(&before.json())
         {
-            self.customs.remove(&custom.kind);
+            self.custom_kinds.remove(&custom.kind);
             self.kinds_changed();
         }
-        // What holds a namespace or a definition back may have been this object.
+        // This may have been the last object that blocked a terminating namespace or CRD.
         let definitions = GroupKind { group: "apiextensions.k8s.io".into(), kind: "CustomResourceDefinition".into() };
         let mut waiting: Vec<Identity> = self.of_kind(&definitions).map(|(definition, _)| definition.clone()).collect();
         waiting.push(namespace_identity(&identity.namespace));
         self.timers.extend(waiting.into_iter().map(|i| (0, i)));
     }
 
-    /// Deletes an object as the API does: at once, or when its finalizers are gone.
+    /// Deletes an object as the API does: immediately, or once its finalizers are removed.
     pub(crate) fn mark_deleted(&mut self, identity: &Identity, now: u64) {
         let Some(stored) = self.objects.get(identity) else {
             return;
@@ -87,8 +88,8 @@ impl State {
         }
     }
 
-    /// Makes a definition that is established known as a kind.
-    pub(crate) fn learn(&mut self, identity: &Identity) {
+    /// Starts serving the kind of an established CRD.
+    pub(crate) fn register_crd(&mut self, identity: &Identity) {
         if !identity.kind.is("apiextensions.k8s.io", "CustomResourceDefinition") {
             return;
         }
@@ -98,20 +99,18 @@ impl State {
         if crate::status::condition(&object, "Established")
             && let Some(custom) = Custom::read(&object)
         {
-            self.customs.insert(custom.kind.clone(), custom);
+            self.custom_kinds.insert(custom.kind.clone(), custom);
             self.kinds_changed();
         }
     }
 
-    /// The objects of a kind.
     pub(crate) fn of_kind<'a>(&'a self, kind: &'a GroupKind) -> impl Iterator<Item = (&'a Identity, &'a Stored)> {
         let first = Identity { kind: kind.clone(), namespace: String::new(), name: String::new() };
         self.objects.range(first..).take_while(move |(identity, _)| identity.kind == *kind)
     }
 }
 
-/// Whether finalizers keep an object that is being deleted.
-fn holds_on(object: &Json) -> bool {
+fn has_finalizers(object: &Json) -> bool {
     let some = |list: &Json| list.as_array().is_some_and(|items| !items.is_empty());
     some(&object["metadata"]["finalizers"]) || object["kind"] == "Namespace" && some(&object["spec"]["finalizers"])
 }

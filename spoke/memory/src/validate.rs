@@ -1,5 +1,5 @@
-//! What API servers refuse: a useful part of the validation of built-in kinds. Messages name
-//! fields, never values that a manifest holds.
+//! Implements the most common API server validations for built-in kinds. Messages name fields but never include values
+//! from the manifest.
 
 use base64::Engine as _;
 use base64::alphabet;
@@ -9,11 +9,11 @@ use serde_json::Value as Json;
 
 use crate::kinds::Builtin;
 
-/// Base64 as Go reads it: what the last character holds too much does not matter.
+/// Like Go's decoder, this ignores trailing bits in the last character.
 const BASE64: GeneralPurpose =
     GeneralPurpose::new(&alphabet::STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
 
-/// Refuses a manifest whose fields the kind does not have, or has otherwise; where and why.
+/// Rejects unknown fields and values of the wrong type.
 pub(crate) fn types(builtin: &Builtin, object: &Json) -> Result<(), String> {
     for (name, value) in object.as_object().into_iter().flatten() {
         let known = matches!(name.as_str(), "apiVersion" | "kind" | "metadata") || builtin.top.contains(&name.as_str());
@@ -103,7 +103,7 @@ fn bytes(object: &Json, field: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// What base64 stands for. Line feeds do not count: many a Secret is written as `base64` prints it.
+/// Decodes base64, ignoring line breaks: many Secrets contain the wrapped output of the `base64` command.
 pub(crate) fn decode(text: &str) -> Option<Vec<u8>> {
     BASE64.decode(text.replace(['\n', '\r'], "")).ok()
 }
@@ -131,7 +131,7 @@ fn strings(map: &Json, at: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Refuses an object as a whole; the field and why.
+/// Validates an object. The error names the field.
 pub(crate) fn object(kind: &GroupKind, object: &Json) -> Result<(), String> {
     names(kind, object)?;
     match (kind.group.as_str(), kind.kind.as_str()) {
@@ -167,9 +167,9 @@ pub(crate) fn object(kind: &GroupKind, object: &Json) -> Result<(), String> {
     }
 }
 
-/// Refuses a change of what can't change; the field and why.
+/// Rejects changes to immutable fields.
 pub(crate) fn update(kind: &GroupKind, old: &Json, new: &Json) -> Result<(), String> {
-    let fixed: &[&str] = match (kind.group.as_str(), kind.kind.as_str()) {
+    let immutable: &[&str] = match (kind.group.as_str(), kind.kind.as_str()) {
         ("apps", "Deployment" | "DaemonSet" | "ReplicaSet") => &["/spec/selector"],
         ("apps", "StatefulSet") => {
             &["/spec/selector", "/spec/serviceName", "/spec/volumeClaimTemplates", "/spec/podManagementPolicy"]
@@ -189,24 +189,24 @@ pub(crate) fn update(kind: &GroupKind, old: &Json, new: &Json) -> Result<(), Str
         }
         _ => &[],
     };
-    for pointer in fixed.iter().chain(sealed) {
+    for pointer in immutable.iter().chain(sealed) {
         if old.pointer(pointer) != new.pointer(pointer) {
             let field = pointer.trim_start_matches('/').replace('/', ".");
-            let why = match *pointer {
+            let detail = match *pointer {
                 "/roleRef" => "cannot change roleRef",
                 _ if sealed.contains(pointer) => {
                     return Err(format!("{field}: Forbidden: field is immutable when `immutable` is set"));
                 }
                 _ => "field is immutable",
             };
-            return Err(format!("{field}: Invalid value: {why}"));
+            return Err(format!("{field}: Invalid value: {detail}"));
         }
     }
     Ok(())
 }
 
-fn check(holds: bool, message: &str) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(message.into()) }
+fn check(condition: bool, message: &str) -> Result<(), String> {
+    if condition { Ok(()) } else { Err(message.into()) }
 }
 
 fn text<'a>(object: &'a Json, pointer: &str) -> &'a str {
@@ -216,14 +216,14 @@ fn text<'a>(object: &'a Json, pointer: &str) -> &'a str {
 fn names(kind: &GroupKind, object: &Json) -> Result<(), String> {
     let name = text(object, "/metadata/name");
     let rbac = kind.group == "rbac.authorization.k8s.io";
-    let good = if rbac {
+    let is_valid = if rbac {
         !matches!(name, "." | "..") && !name.contains(['/', '%'])
     } else if kind.is("", "Namespace") || kind.is("", "Service") {
         is_label(name)
     } else {
         name.len() <= 253 && name.split('.').all(is_subdomain_part)
     };
-    check(good, "metadata.name: Invalid value: must be a lower-case RFC 1123 name")?;
+    check(is_valid, "metadata.name: Invalid value: must be a lower-case RFC 1123 name")?;
     let labels = object.pointer("/metadata/labels").and_then(Json::as_object);
     for (key, value) in labels.into_iter().flatten() {
         let value = value.as_str().unwrap_or_default();
@@ -324,16 +324,16 @@ fn service(object: &Json) -> Result<(), String> {
     Ok(())
 }
 
-/// Most that the values of a ConfigMap or Secret may have together, in bytes.
+/// Limit on the total size of the values in a ConfigMap or Secret.
 const DATA_BYTES_MAX: usize = 1024 * 1024;
 
 fn data(kind: &GroupKind, object: &Json) -> Result<(), String> {
     let decoded = |text: &str| decode(text).map_or(0, |bytes| bytes.len());
     let mut total = 0usize;
-    for (field, packed) in [("data", kind.kind == "Secret"), ("binaryData", true)] {
+    for (field, is_base64) in [("data", kind.kind == "Secret"), ("binaryData", true)] {
         let values = object.get(field).and_then(Json::as_object).into_iter().flatten();
         let values = values.filter_map(|(_, value)| value.as_str());
-        total += values.map(|text| if packed { decoded(text) } else { text.len() }).sum::<usize>();
+        total += values.map(|text| if is_base64 { decoded(text) } else { text.len() }).sum::<usize>();
     }
     check(total <= DATA_BYTES_MAX, &format!("[]: Too long: may not be more than {DATA_BYTES_MAX} bytes"))?;
     data_keys(object)
@@ -342,11 +342,11 @@ fn data(kind: &GroupKind, object: &Json) -> Result<(), String> {
 fn data_keys(object: &Json) -> Result<(), String> {
     for field in ["data", "binaryData"] {
         for key in object.get(field).and_then(Json::as_object).into_iter().flat_map(|map| map.keys()) {
-            let good = !key.is_empty()
+            let is_valid = !key.is_empty()
                 && key.len() <= 253
                 && key.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.'));
             check(
-                good,
+                is_valid,
                 &format!(
                     "{field}: Invalid value: a valid config key must consist of alphanumeric characters, '-', '_' or '.'"
                 ),

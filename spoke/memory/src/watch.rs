@@ -1,4 +1,4 @@
-//! Watches: what each subscriber was not told yet.
+//! Simulates watches, with a queue of undelivered events per subscriber.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,10 +7,9 @@ use spoke_core::port::{Depth, Kind, Observation};
 
 use crate::state::{State, Stored, live};
 
-/// Who watches; a number of the caller's choice.
+/// A subscriber id, chosen by the caller.
 pub type Subscriber = u32;
 
-/// What one subscriber watches.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Subscription {
     kinds: BTreeMap<Kind, Watched>,
@@ -20,37 +19,36 @@ pub(crate) struct Subscription {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Watched {
     depth: Depth,
-    /// The kind at the version at which its objects were listed, so that changes are told; `None`: they were not.
+    /// The kind at the version that was listed. `None` if the list failed; no events are sent then.
     served: Option<Kind>,
 }
 
 impl State {
-    /// From now on these kinds, and no others, are watched for a subscriber; what runs goes on.
+    /// Sets the kinds that a subscriber watches. Unchanged watches keep running.
     pub fn watch(&mut self, subscriber: Subscriber, kinds: BTreeMap<Kind, Depth>) {
         let mut subscription = self.subscribers.remove(&subscriber).unwrap_or_default();
         subscription.kinds.retain(|kind, watched| kinds.get(kind) == Some(&watched.depth));
-        let fresh: Vec<Kind> = kinds.keys().filter(|kind| !subscription.kinds.contains_key(*kind)).cloned().collect();
+        let added: Vec<Kind> = kinds.keys().filter(|kind| !subscription.kinds.contains_key(*kind)).cloned().collect();
         for (kind, depth) in kinds {
             subscription.kinds.entry(kind).or_insert(Watched { depth, served: None });
         }
         self.subscribers.insert(subscriber, subscription);
-        for kind in fresh {
+        for kind in added {
             self.start(subscriber, &kind);
         }
     }
 
-    /// What a subscriber was not told yet, in order.
+    /// Takes a subscriber's undelivered events, in order.
     pub fn drain_observations(&mut self, subscriber: Subscriber) -> Vec<Observation> {
         self.subscribers.get_mut(&subscriber).map(|s| s.queue.drain(..).collect()).unwrap_or_default()
     }
 
-    /// Whether a subscriber was not told something yet.
     #[must_use]
     pub fn has_observations(&self, subscriber: Subscriber) -> bool {
         self.subscribers.get(&subscriber).is_some_and(|s| !s.queue.is_empty())
     }
 
-    /// All watches of a kind begin anew, as after the answer 410 Gone.
+    /// Restarts all watches of a kind, as after a 410 Gone.
     pub fn expire_watch(&mut self, kind: &Kind) {
         let all: Vec<Subscriber> = self.watching(kind);
         for subscriber in all {
@@ -58,7 +56,7 @@ impl State {
         }
     }
 
-    /// A custom kind came or went.
+    /// Restarts the watches affected by an added or removed custom kind.
     pub(crate) fn kinds_changed(&mut self) {
         let all: Vec<(Subscriber, Kind, Option<Kind>)> = self
             .subscribers
@@ -72,7 +70,7 @@ impl State {
         }
     }
 
-    /// The API server went away or came back.
+    /// Restarts all watches after the API server became unreachable or reachable.
     pub(crate) fn reachability_changed(&mut self) {
         let all: Vec<(Subscriber, Kind)> =
             self.subscribers.iter().flat_map(|(id, s)| s.kinds.keys().map(|kind| (*id, kind.clone()))).collect();
@@ -85,7 +83,7 @@ impl State {
         self.subscribers.iter().filter(|(_, s)| s.kinds.contains_key(kind)).map(|(id, _)| *id).collect()
     }
 
-    /// (Re)starts a watch: tells all there is, or that the kind can't be watched.
+    /// Starts or restarts a watch: queues a full list, or the failure.
     fn start(&mut self, subscriber: Subscriber, kind: &Kind) {
         let depth = self.subscribers.get(&subscriber).and_then(|s| s.kinds.get(kind)).map(|w| w.depth);
         let Some(depth) = depth else { return };
@@ -93,14 +91,14 @@ impl State {
             true => self.resolve_served(kind).map(|resolved| resolved.kind),
             false => Err(crate::fault::unreachable()),
         };
-        let told = served.as_ref().map(|served| self.listing(kind, served, depth));
+        let listing = served.as_ref().map(|served| self.listing(kind, served, depth));
         let Some(subscription) = self.subscribers.get_mut(&subscriber) else {
             return;
         };
         subscription.kinds.insert(kind.clone(), Watched { depth, served: served.clone().ok() });
-        match told {
+        match listing {
             Ok(all) => {
-                // What was not told yet of this kind is overtaken.
+                // The list supersedes the undelivered events of this kind.
                 subscription.queue.retain(|seen| !is_of(seen, kind));
                 subscription.queue.extend(all);
             }
@@ -110,7 +108,7 @@ impl State {
         }
     }
 
-    /// `served`: the kind at the version at which it is watched.
+    /// `served` is the kind at the version that is actually watched.
     fn listing(&self, kind: &Kind, served: &Kind, depth: Depth) -> Vec<Observation> {
         let mut all = vec![Observation::Restarted(kind.clone())];
         let labelled = self.of_kind(&kind.kind).filter(|(_, stored)| stored.labelled);
@@ -119,12 +117,12 @@ impl State {
         all
     }
 
-    /// Tells all watches of a change.
+    /// Queues an event for every watch of the object's kind.
     pub(crate) fn notify(&mut self, identity: &Identity, before: Option<&Stored>, after: Option<&Stored>) {
         if !self.reachable {
             return;
         }
-        let mut overflown = Vec::new();
+        let mut overflowed = Vec::new();
         for (id, subscription) in &mut self.subscribers {
             let of_kind = subscription.kinds.iter().filter(|(kind, _)| kind.kind == identity.kind);
             let watched = of_kind.filter_map(|(kind, one)| Some((kind.clone(), one.served.clone()?, one.depth)));
@@ -134,12 +132,12 @@ impl State {
                 };
                 subscription.queue.push_back(seen);
                 if subscription.queue.len() > limits::MEMORY_OBSERVATIONS_MAX {
-                    overflown.push((*id, kind));
+                    overflowed.push((*id, kind));
                 }
             }
         }
-        // A subscriber that does not keep up is told anew, as an API server does.
-        for (subscriber, kind) in overflown {
+        // A subscriber that falls behind has to relist, as with a real API server.
+        for (subscriber, kind) in overflowed {
             self.start(subscriber, &kind);
         }
     }

@@ -1,4 +1,4 @@
-//! The cluster as a value: what the conformance suite can't ask a real server for.
+//! Tests of the in-memory cluster that the conformance suite cannot run against a real API server.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
@@ -45,12 +45,12 @@ fn identity(group: &str, of: &str, name: &str) -> Identity {
 fn reason(outcome: Outcome) -> Reason {
     match outcome {
         Outcome::Failed(failure) => failure.reason,
-        other => panic!("not refused: {other:?}"),
+        other => panic!("expected a failure: {other:?}"),
     }
 }
 
 #[test]
-fn the_same_calls_give_the_same_cluster() {
+fn is_deterministic() {
     let run = || {
         let mut state = State::new("one");
         state.execute(&apply(config_map("a", "1")), 1_000);
@@ -62,13 +62,13 @@ fn the_same_calls_give_the_same_cluster() {
 }
 
 #[test]
-fn clusters_of_other_names_have_other_uids() {
+fn cluster_uid_depends_on_name() {
     assert_ne!(State::new("one").uid(), State::new("two").uid());
     assert_eq!(State::new("one").uid(), State::new("one").uid());
 }
 
 #[test]
-fn a_fault_refuses_what_it_fits_as_often_as_it_says() {
+fn fault_fails_matching_requests_a_limited_number_of_times() {
     let mut state = State::new("one");
     let mut fault = Fault::of(Reason::Webhook);
     fault.verbs = vec![Verb::Apply];
@@ -81,7 +81,7 @@ fn a_fault_refuses_what_it_fits_as_often_as_it_says() {
 }
 
 #[test]
-fn a_scripted_deployment_fails_at_its_time() {
+fn scripted_deployment_fails_after_progress_delay() {
     let mut state = State::new("one");
     state.script(identity("apps", "Deployment", "b"), Some(Script::Fail));
     state.execute(&apply(deployment("b")), 0);
@@ -96,7 +96,7 @@ fn a_scripted_deployment_fails_at_its_time() {
 }
 
 #[test]
-fn a_watch_that_expires_tells_everything_anew() {
+fn expired_watch_relists() {
     let mut state = State::new("one");
     state.execute(&apply(config_map("a", "1")), 0);
     let of = kind("", "ConfigMap");
@@ -123,7 +123,7 @@ fn a_watch_that_expires_tells_everything_anew() {
 }
 
 #[test]
-fn a_controller_with_nothing_to_do_changes_nothing() {
+fn idle_controller_changes_nothing() {
     let mut state = State::new("one");
     state.execute(&apply(deployment("b")), 0);
     state.advance(10_000);
@@ -134,7 +134,7 @@ fn a_controller_with_nothing_to_do_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_cluster_is_the_same_after_its_process_ended() {
+async fn cluster_survives_restart() {
     let dir = tempfile::tempdir().unwrap();
     let (uid, live) = {
         let memory = Memory::open(dir.path(), "one").unwrap();
@@ -143,7 +143,7 @@ async fn a_cluster_is_the_same_after_its_process_ended() {
         memory.store(write).await.unwrap();
         (memory.uid().await.unwrap(), live)
     };
-    // The task beside a cluster may hold it for a moment longer.
+    // The background task may hold the directory lock for a moment longer.
     let memory = loop {
         match Memory::open(dir.path(), "one") {
             Ok(memory) => break memory,
@@ -157,14 +157,14 @@ async fn a_cluster_is_the_same_after_its_process_ended() {
 }
 
 #[tokio::test]
-async fn a_watch_tells_on_its_own_as_time_passes() {
+async fn watch_delivers_controller_updates_in_the_background() {
     let memory = Memory::volatile("one");
     memory.with_state(|state, _| state.settings.progress_millis = 1);
-    let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
-    let sink = std::sync::Arc::new(move |seen| drop(tell.send(seen)));
+    let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
+    let sink = std::sync::Arc::new(move |seen| drop(sender.send(seen)));
     memory.watch(BTreeMap::from([(kind("apps", "Deployment"), Depth::Whole)]), sink);
     memory.execute(apply(deployment("b"))).await;
-    while let Some(seen) = told.recv().await {
+    while let Some(seen) = receiver.recv().await {
         if let Observation::Seen(live) = seen
             && live.object.is_some_and(|object| object["status"]["availableReplicas"] == 1)
         {

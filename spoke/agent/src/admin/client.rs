@@ -14,7 +14,7 @@ use super::{SOCKET, TIMEOUT};
 pub enum AdminError {
     #[error(
         "no drover-spoke is running with directory {dir} ({dir}/{SOCKET}: {cause}); select the running spoke's \
-             directory with --dir or DROVER_DIR, or start the spoke and check its log for why it exited"
+         directory with --dir or DROVER_DIR, or start the spoke and check its log for why it exited"
     )]
     NotRunning { dir: String, cause: io::Error },
     /// The connection failed or timed out.
@@ -31,20 +31,20 @@ pub enum AdminError {
 }
 
 /// Sends a request to the spoke that is running with this state directory. Blocks, with a timeout.
-pub fn request(dir: &Path, ask: Ask) -> Result<Told, AdminError> {
+pub fn request(dir: &Path, command: Ask) -> Result<Told, AdminError> {
     let dir_text = || dir.display().to_string();
     let stream =
         UnixStream::connect(dir.join(SOCKET)).map_err(|cause| AdminError::NotRunning { dir: dir_text(), cause })?;
-    let line = exchange(stream, ask).map_err(|cause| AdminError::NoResponse { dir: dir_text(), cause })?;
+    let line = exchange(stream, command).map_err(|cause| AdminError::NoResponse { dir: dir_text(), cause })?;
     let response: Answer = serde_json::from_str(&line)
         .map_err(|error| AdminError::Version { dir: dir_text(), cause: error.to_string() })?;
     response.told.map_err(AdminError::Refused)
 }
 
-fn exchange(mut stream: UnixStream, ask: Ask) -> io::Result<String> {
+fn exchange(mut stream: UnixStream, command: Ask) -> io::Result<String> {
     stream.set_read_timeout(Some(2 * TIMEOUT))?;
     stream.set_write_timeout(Some(TIMEOUT))?;
-    let mut line = serde_json::to_vec(&Request { version: VERSION, ask })?;
+    let mut line = serde_json::to_vec(&Request { version: VERSION, ask: command })?;
     line.push(b'\n');
     stream.write_all(&line)?;
     let mut response = String::new();

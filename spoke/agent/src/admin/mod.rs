@@ -1,5 +1,5 @@
-//! The admin socket: a Unix socket in the state directory through which operators query and suspend a running spoke, with
-//! or without a hub. Each connection carries one line of JSON as the request and one as the response.
+//! The admin socket: a Unix socket in the state directory through which operators query and suspend a running spoke,
+//! with or without a hub. Each connection carries one line of JSON as the request and one as the response.
 
 mod client;
 pub(crate) mod server;

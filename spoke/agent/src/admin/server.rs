@@ -1,5 +1,5 @@
-//! Server side of the admin socket. [`AdminSocket`] accepts connections in a task of its own and forwards each request to
-//! the [`AdminServer`] in the event loop.
+//! Server side of the admin socket. [`AdminSocket`] accepts connections in a task of its own and forwards each request
+//! to the [`AdminServer`] in the event loop.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -147,7 +147,7 @@ fn parse_request(line: &[u8]) -> Result<Ask, String> {
     if format.version != VERSION {
         return Err(format!(
             "the request has protocol version {}, but the running spoke uses version {VERSION}; use the same \
-                 drover-spoke binary as the running spoke ({})",
+             drover-spoke binary as the running spoke ({})",
             format.version,
             env!("CARGO_PKG_VERSION")
         ));
@@ -169,7 +169,7 @@ async fn forward(request: Ask, requests: mpsc::Sender<Call>) -> Result<Told, Str
         Err(if is_change {
             format!(
                 "the change is in effect, but could not be written to the ledger within {secs} s and would \
-                     be lost on restart; the spoke keeps retrying, see `drover-spoke status`"
+                 be lost on restart; the spoke keeps retrying, see `drover-spoke status`"
             )
         } else {
             format!("the spoke did not respond within {secs} s and may still be starting; try again and check its log")

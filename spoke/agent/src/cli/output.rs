@@ -77,7 +77,7 @@ fn headline(status: &Status) -> String {
         0 => format!("{cluster}: reconciling the last known assignments while the hub is unreachable"),
         lost => format!(
             "{cluster}: CONTENT LOST: the ledger lost the content of {lost} of {} bundles; they are not \
-                 reconciled until the hub is reachable",
+             reconciled until the hub is reachable",
             status.bundles.len() as u64 + status.bundles_more
         ),
     }

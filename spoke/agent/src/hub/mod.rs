@@ -1,5 +1,5 @@
-//! The connection to the hub. A background task ([`reconnect`]) owns the identity, the addresses and the stream. The event
-//! loop talks to it through [`connection`].
+//! The connection to the hub. A background task ([`reconnect`]) owns the identity, the addresses and the stream. The
+//! event loop talks to it through [`connection`].
 
 mod addresses;
 mod channel;

@@ -37,7 +37,7 @@ impl ConnectError {
     }
 
     pub(super) fn caused_by(error: &(dyn StdError + 'static), reason: String) -> Self {
-        Self { reason: reason, is_permanent: false, is_expired: is_expired(error) }
+        Self { reason, is_permanent: false, is_expired: is_expired(error) }
     }
 }
 
@@ -96,7 +96,7 @@ impl SyncStream<'_> {
         let welcome_deadline = Instant::now() + Duration::from_secs(limits::WELCOME_SECS_MAX);
         let mut messages = tokio::select! {
             opened = open(channel, self.outbox) => opened?,
-            why = self.outbox.closed() => return Err(ConnectError::new(why)),
+            reason = self.outbox.closed() => return Err(ConnectError::new(reason)),
             () = sleep_until(welcome_deadline) => return Err(welcome_timeout()),
         };
         let mut reader = Reader::default();
@@ -105,7 +105,7 @@ impl SyncStream<'_> {
         let mut tick = Instant::now();
         loop {
             let message = tokio::select! {
-                why = self.outbox.closed() => return closed(is_established, why),
+                reason = self.outbox.closed() => return closed(is_established, reason),
                 () = sleep_until(welcome_deadline), if !is_established => return Err(welcome_timeout()),
                 // Check every minute: one timer over days would not count the time that the machine is suspended.
                 () = sleep_until(tick), if is_established => {
@@ -123,7 +123,7 @@ impl SyncStream<'_> {
             };
             match decoded.map_err(|error| decode_error(&error))? {
                 None => {}
-                Some(FromHub::Redirected(addresses)) => return Ok(StreamEnd::Redirected(addresses)),
+                Some(FromHub::Move(addresses)) => return Ok(StreamEnd::Redirected(addresses)),
                 Some(FromHub::Word(message)) => {
                     if let Some(end) = self.handle_message(message, &mut is_established).await? {
                         return Ok(end);

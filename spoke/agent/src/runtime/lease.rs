@@ -66,8 +66,8 @@ impl Lease {
         Some(Event::Lease(is_held))
     }
 
-    /// A spoke without the Lease does nothing, so it warns once per reason. A failed renewal is harmless while the Lease
-    /// is still held.
+    /// A spoke without the Lease does nothing, so it warns once per reason. A failed renewal is harmless while the
+    /// Lease is still held.
     fn log_wait(&mut self, reason: String) {
         if self.schedule.is_held() {
             debug!("{reason}");

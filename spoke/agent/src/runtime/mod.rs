@@ -67,7 +67,10 @@ pub async fn run(
     let admin_task = match AdminSocket::open(&config.dir) {
         Ok(socket) => Some(tokio::spawn(socket.serve(call_sender))),
         Err(error) => {
-            warn!(%error, dir = %config.dir.display(), "cannot open the admin socket; `drover-spoke status` will not work");
+            warn!(
+                %error, dir = %config.dir.display(),
+                "cannot open the admin socket; `drover-spoke status` will not work"
+            );
             None
         }
     };
