@@ -86,7 +86,7 @@ async fn run(args: RunArgs) -> anyhow::Result<()> {
     };
     let config =
         Config { ask: args.ask.into(), lease_secs: args.lease_secs, ..Config::new(args.dir, args.cluster, token) };
-    Ok(spoke_agent::runtime::event_loop(config, cluster, stop).await?)
+    Ok(spoke_agent::run(config, cluster, stop).await?)
 }
 
 async fn open_cluster(args: &RunArgs) -> anyhow::Result<Arc<dyn Cluster>> {

@@ -308,7 +308,7 @@ impl Spoke {
     pub(crate) fn start(dir: PathBuf, token: Option<JoinToken>, cluster: Arc<dyn Cluster>) -> Self {
         let (stop, stopped) = oneshot::channel();
         let config = Config::new(dir, "edge-1".into(), token);
-        let task = tokio::spawn(spoke_agent::runtime::event_loop(config, cluster, async {
+        let task = tokio::spawn(spoke_agent::run(config, cluster, async {
             let _ = stopped.await;
         }));
         Self { stop, task }
