@@ -1,0 +1,246 @@
+//! Command-line arguments of `drover-spoke`.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, bail};
+use clap::{Parser, Subcommand, ValueEnum};
+use proto_model::token::JoinToken;
+use spoke_core::agent::AskPolicy;
+use spoke_core::status::local::time::parse_span;
+
+/// Reconciles one cluster with the bundles that its hub assigns.
+///
+/// Without a command, runs the spoke; --dir and --cluster are then required.
+#[derive(Debug, Parser)]
+#[command(name = "drover-spoke", version, about, args_conflicts_with_subcommands = true)]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    pub(crate) command: Option<Command>,
+    // `None` only if a command was given.
+    #[command(flatten)]
+    pub(crate) run: Option<RunArgs>,
+}
+
+/// Commands that inspect or control a spoke instead of running one.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Assess the health of the objects in a file, using the same rules as a running spoke
+    Health(HealthArgs),
+    /// Show the status of the local spoke: hub connection, lease and bundles
+    Status(QueryArgs),
+    /// Show per object why a bundle is not healthy: dependencies, failures and conflicting changes
+    Explain(BundleArgs),
+    /// List the objects that each bundle owns in the cluster
+    Inventory(BundleArgs),
+    /// Suspend a bundle or the whole cluster for a limited time: no applies, drift correction or deletions
+    Suspend(SuspendArgs),
+    /// End a suspension early
+    Resume(BundleArgs),
+}
+
+/// The state directory that the Deployment in deploy/spoke uses.
+const DIR: &str = "/var/lib/drover-spoke/state";
+
+/// Options shared by the commands that query a running spoke.
+#[derive(Debug, clap::Args)]
+pub(crate) struct QueryArgs {
+    /// State directory of the running spoke
+    #[arg(long, env = "DROVER_DIR", default_value = DIR)]
+    pub(crate) dir: PathBuf,
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t = Output::Table)]
+    pub(crate) output: Output,
+}
+
+/// Arguments of the commands that take an optional bundle.
+#[derive(Debug, clap::Args)]
+pub(crate) struct BundleArgs {
+    /// Bundle as SOURCE/NAME, or NAME if only one source has it. Default: all bundles; for `resume`, the cluster-wide
+    /// suspension
+    pub(crate) bundle: Option<String>,
+    #[command(flatten)]
+    pub(crate) query: QueryArgs,
+}
+
+/// Arguments of `drover-spoke suspend`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct SuspendArgs {
+    /// Bundle to suspend. Default: the whole cluster
+    pub(crate) bundle: Option<String>,
+    /// Duration of the suspension, such as 30m, 2h or 7d; at most 30 days
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_span)]
+    pub(crate) secs: u64,
+    /// Reason for the suspension, shown in status output
+    #[arg(long)]
+    pub(crate) reason: String,
+    #[command(flatten)]
+    pub(crate) query: QueryArgs,
+}
+
+/// Arguments of `drover-spoke health`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct HealthArgs {
+    /// File with YAML documents or a List, as printed by `kubectl get -o yaml`; - reads stdin
+    #[arg(short, long, value_name = "FILE")]
+    pub(crate) file: PathBuf,
+    /// File with HealthCheck documents, as written in Git; they take precedence over the built-in rules
+    #[arg(long, value_name = "FILE")]
+    pub(crate) checks: Option<PathBuf>,
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t = Output::Table)]
+    pub(crate) output: Output,
+}
+
+/// Output format of a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Output {
+    /// Human-readable table
+    Table,
+    /// JSON, described by the schemas in docs/schemas/cli
+    Json,
+}
+
+/// Arguments for running a spoke.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RunArgs {
+    /// State directory: holds the spoke's key and certificates and, with --memory, the simulated cluster
+    #[arg(long)]
+    pub(crate) dir: PathBuf,
+    /// Name of the cluster
+    #[arg(long)]
+    pub(crate) cluster: String,
+    /// Join token, or @FILE to read it from a file; only needed to join the hub
+    #[arg(long, env = "DROVER_TOKEN", hide_env_values = true)]
+    pub(crate) token: Option<String>,
+    /// Simulate a cluster in memory, persisted in --dir, instead of using a real one
+    #[arg(long, conflicts_with_all = ["kubeconfig", "context"])]
+    pub(crate) memory: bool,
+    /// Kubeconfig of the cluster. Default: the pod's service account
+    #[arg(long)]
+    pub(crate) kubeconfig: Option<PathBuf>,
+    /// Kubeconfig context. Default: the current context
+    #[arg(long, requires = "kubeconfig")]
+    pub(crate) context: Option<String>,
+    /// Which live queries from the hub to answer; `drover diff` needs `diff`
+    #[arg(long, value_enum, default_value_t = AskMode::Diff)]
+    pub(crate) ask: AskMode,
+    /// Format of the log, which is written to stderr
+    #[arg(long, value_enum, default_value_t = LogFormat::Text)]
+    pub(crate) log: LogFormat,
+    /// Exit when the parent process, which must have this PID, exits
+    #[arg(long, hide = true, value_name = "PID")]
+    pub(crate) die_with_parent: Option<u32>,
+    /// Duration of the Lease, for tests. Below the default, a slow API request can outlast the Lease
+    #[arg(long, hide = true, env = "DROVER_TEST_LEASE_SECS", default_value_t = proto_model::limits::LEASE_SECS)]
+    #[arg(value_parser = clap::value_parser!(u32).range(5..))]
+    pub(crate) lease_secs: u32,
+}
+
+/// Which live queries from the hub the spoke answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum AskMode {
+    /// Reject all queries
+    None,
+    /// Compare a bundle's live objects with the desired state; Secret values are never sent
+    Diff,
+}
+
+impl From<AskMode> for AskPolicy {
+    fn from(ask: AskMode) -> Self {
+        match ask {
+            AskMode::None => Self::None,
+            AskMode::Diff => Self::Diff,
+        }
+    }
+}
+
+/// Log format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum LogFormat {
+    /// One line of text per event
+    Text,
+    /// One JSON object per event
+    Json,
+}
+
+impl RunArgs {
+    /// Parses the join token, reading it from a file for `@FILE`.
+    pub(crate) fn token(&self) -> anyhow::Result<Option<JoinToken>> {
+        let Some(given) = self.token.as_deref().filter(|text| !text.is_empty()) else {
+            return Ok(None);
+        };
+        let text = match given.strip_prefix('@') {
+            None => given.to_owned(),
+            Some("") => bail!("--token @FILE requires a file name after the @"),
+            Some(file) => {
+                std::fs::read_to_string(file).with_context(|| format!("cannot read the join token from {file}"))?
+            }
+        };
+        Ok(Some(JoinToken::parse(&text)?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+    use std::path::Path;
+
+    use proto_model::Digest;
+
+    use super::*;
+
+    fn parse(line: &str) -> Result<Args, clap::Error> {
+        Args::try_parse_from(std::iter::once("drover-spoke").chain(line.split_whitespace()))
+    }
+
+    fn run(line: &str) -> RunArgs {
+        let args = parse(line).unwrap();
+        assert!(args.command.is_none(), "{line}");
+        args.run.unwrap()
+    }
+
+    #[test]
+    fn run_options_and_commands_are_exclusive() {
+        for bad in ["", "--dir d", "--cluster c", "--cluster c health -f x", "health", "health -f x --dir d"] {
+            assert!(parse(bad).is_err(), "{bad}");
+        }
+        let args = parse("health -f x -o json").unwrap();
+        let Some(Command::Health(health)) = args.command else { panic!("{args:?}") };
+        assert!(health.file == Path::new("x") && health.output == Output::Json && args.run.is_none());
+    }
+
+    #[test]
+    fn suspend_requires_duration_and_reason() {
+        let args = parse("suspend main/web --for 1h30m --reason night --dir d").unwrap();
+        let Some(Command::Suspend(suspend)) = args.command else { panic!("{args:?}") };
+        assert!(suspend.secs == 5_400 && suspend.query.dir == Path::new("d"));
+        for bad in ["suspend", "suspend --reason x", "suspend --for 2h", "suspend --for 2 --reason x"] {
+            assert!(parse(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn reads_token_from_argument_or_file() {
+        let token =
+            JoinToken { addresses: vec!["hub:1".into()], ca: Digest::of(b"ca"), id: "i".into(), secret: "s".into() };
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), format!("{}\n", token.encode())).unwrap();
+        for given in [token.encode(), format!("@{}", file.path().display())] {
+            let args = run(&format!("--dir d --cluster c --token {given} --memory"));
+            assert_eq!(args.token().unwrap().as_ref(), Some(&token));
+        }
+        for given in ["@", "@/nonexistent", "nonsense"] {
+            let args = run(&format!("--dir d --cluster c --token {given}"));
+            assert!(args.token().is_err(), "{given}");
+        }
+    }
+
+    #[test]
+    fn memory_and_kubeconfig_are_exclusive() {
+        assert!(parse("--dir d --cluster c --memory --kubeconfig f").is_err());
+        assert!(parse("--dir d --cluster c --context x").is_err());
+        let args = run("--dir d --cluster c --kubeconfig f --context x --die-with-parent=7");
+        assert!(args.die_with_parent == Some(7) && args.log == LogFormat::Text && args.ask == AskMode::Diff);
+    }
+}

@@ -1,0 +1,90 @@
+//! The event loop's side of the hub connection: receives the events of the [`reconnect`](super::reconnect) task and
+//! sends messages on the current stream.
+
+use std::sync::Arc;
+
+use proto_model::delta::{ToHub, ToSpoke};
+use spoke_core::agent::Event;
+use tokio::sync::{mpsc, watch};
+
+use crate::hub::outbox::Outbox;
+
+pub(super) const SHUTTING_DOWN: &str = "the spoke is shutting down";
+
+/// Sent to the event loop when the connection changes or the hub sends a message.
+#[derive(Debug)]
+pub(crate) enum HubEvent {
+    /// A connection is open. Messages pushed to this outbox are sent on it.
+    Connected(Arc<Outbox>),
+    Message(ToSpoke),
+    Disconnected,
+    /// The reason why the last attempt failed or the last stream ended.
+    Error(String),
+}
+
+pub(crate) struct HubConnection {
+    events: mpsc::Receiver<HubEvent>,
+    ready: watch::Sender<bool>,
+    /// `None` while disconnected.
+    outbox: Option<Arc<Outbox>>,
+    last_error: String,
+}
+
+impl HubConnection {
+    pub(crate) fn new(events: mpsc::Receiver<HubEvent>, ready: watch::Sender<bool>) -> Self {
+        Self { events, ready, outbox: None, last_error: String::new() }
+    }
+
+    /// Allows streams to be opened. The agent cannot send Hello before it has loaded its ledger.
+    pub(crate) fn set_ready(&self) {
+        self.ready.send_replace(true);
+    }
+
+    /// Cancel safe.
+    pub(crate) async fn next_event(&mut self) -> Option<HubEvent> {
+        self.events.recv().await
+    }
+
+    /// Updates the connection state, and returns the event for the agent if there is one.
+    pub(crate) fn handle(&mut self, event: HubEvent) -> Option<Event> {
+        match event {
+            HubEvent::Connected(outbox) => {
+                self.outbox = Some(outbox);
+                self.last_error = "waiting for the hub to accept the stream".into();
+                Some(Event::Connected)
+            }
+            HubEvent::Message(message) => Some(Event::Hub(message)),
+            HubEvent::Disconnected => {
+                self.outbox = None;
+                Some(Event::Disconnected)
+            }
+            HubEvent::Error(reason) => {
+                self.last_error = reason;
+                None
+            }
+        }
+    }
+
+    /// Why there is no session. Only meaningful while there is none.
+    pub(crate) fn last_error(&self) -> &str {
+        &self.last_error
+    }
+
+    /// Queues a message, or drops it while disconnected.
+    pub(crate) fn send(&self, message: ToHub) {
+        if let Some(outbox) = &self.outbox {
+            outbox.push(message);
+        }
+    }
+
+    /// Closes the current stream. The spoke then reconnects.
+    pub(crate) fn close_session(&self, reason: &str) {
+        if let Some(outbox) = &self.outbox {
+            outbox.close(reason);
+        }
+    }
+
+    pub(crate) fn shut_down(&self) {
+        self.close_session(SHUTTING_DOWN);
+    }
+}

@@ -1,0 +1,11 @@
+//! The connection to the hub. A background task ([`reconnect`]) owns the identity, the addresses and the stream. The
+//! event loop talks to it through [`connection`].
+
+mod addresses;
+mod channel;
+pub(crate) mod connection;
+mod enroll;
+mod outbox;
+pub(crate) mod reconnect;
+mod stream;
+mod tls;

@@ -1,0 +1,124 @@
+//! The spoke's state directory: locked by one process at a time, with atomic file writes.
+
+use std::fs::{self, File, OpenOptions, TryLockError};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+/// The state directory or its content cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum DirError {
+    #[error("{0} is locked by another drover-spoke process; give each spoke its own --dir")]
+    InUse(PathBuf),
+    #[error("{path}: {source}")]
+    File { path: PathBuf, source: io::Error },
+    #[error("{path} is corrupt ({reason}); delete it and join again with a new token")]
+    Corrupt {
+        path: PathBuf,
+        /// Never includes file content.
+        reason: String,
+    },
+    #[error("{dir} belongs to cluster {found}, not {wanted}; give each cluster its own --dir")]
+    OtherCluster { dir: PathBuf, found: String, wanted: String },
+    #[error(
+        "{0} is enrolled with a different hub than the one that issued the token; use an empty --dir to join that hub"
+    )]
+    OtherHub(PathBuf),
+    #[error("{0} is not enrolled with a hub; pass a --token created with `drover cluster join-token`")]
+    NoToken(PathBuf),
+    #[error("cannot generate a key or signing request: {0}")]
+    Key(#[from] rcgen::Error),
+}
+
+/// Holds the directory's lock until dropped.
+#[derive(Debug)]
+pub(crate) struct StateDir {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl StateDir {
+    /// Creates the directory if necessary and locks it.
+    pub(crate) fn open(path: &Path) -> Result<Self, DirError> {
+        let file = |source| DirError::File { path: path.to_owned(), source };
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(file)?;
+        let lock = path.join("lock");
+        let handle = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .mode(0o600)
+            .open(&lock)
+            .map_err(|source| DirError::File { path: lock.clone(), source })?;
+        match handle.try_lock() {
+            Ok(()) => Ok(Self { path: path.to_owned(), _lock: handle }),
+            Err(TryLockError::WouldBlock) => Err(DirError::InUse(path.to_owned())),
+            Err(TryLockError::Error(source)) => Err(DirError::File { path: lock, source }),
+        }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns `None` if the file does not exist.
+    pub(crate) fn read(&self, name: &str) -> Result<Option<Vec<u8>>, DirError> {
+        let path = self.path.join(name);
+        match fs::read(&path) {
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(source) => Err(DirError::File { path, source }),
+        }
+    }
+
+    /// Writes a file atomically and durably, readable only by the owner.
+    pub(crate) fn write(&self, name: &str, bytes: &[u8]) -> Result<(), DirError> {
+        let path = self.path.join(name);
+        let temp_path = self.path.join(format!("{name}.new"));
+        self.replace(&temp_path, &path, bytes).map_err(|source| DirError::File { path, source })
+    }
+
+    fn replace(&self, temp_path: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        let mut options = OpenOptions::new();
+        let mut file = options.create(true).truncate(true).write(true).mode(0o600).open(temp_path)?;
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        fs::rename(temp_path, path)?;
+        File::open(&self.path)?.sync_all()
+    }
+
+    pub(crate) fn corrupt(&self, name: &str, reason: impl Into<String>) -> DirError {
+        DirError::Corrupt { path: self.path.join(name), reason: reason.into() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn only_one_process_can_lock_the_directory() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("spoke");
+        let dir = StateDir::open(&path).unwrap();
+        assert!(matches!(StateDir::open(&path), Err(DirError::InUse(_))));
+        drop(dir);
+        assert!(StateDir::open(&path).is_ok());
+    }
+
+    #[test]
+    fn files_are_private_and_replaced_atomically() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = StateDir::open(&root.path().join("spoke")).unwrap();
+        assert!(dir.read("a").unwrap().is_none());
+        dir.write("a", b"one").unwrap();
+        dir.write("a", b"two").unwrap();
+        assert_eq!(dir.read("a").unwrap().unwrap(), b"two");
+        let mode = fs::metadata(dir.path().join("a")).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600);
+    }
+}

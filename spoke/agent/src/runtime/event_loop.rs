@@ -1,0 +1,251 @@
+//! The event loop: feeds events from the cluster, the hub and the admin socket to the agent, and dispatches the agent's
+//! effects to the components that execute them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use proto_model::limits;
+use proto_model::name::BadName;
+use spoke_core::agent::{Agent, Effect, Event, Now, Outside};
+use spoke_core::ledger::suspension::Order;
+use spoke_core::port::marked;
+use spoke_core::status::local::{Ask, Told};
+use tokio::task::JoinError;
+use tokio::time::sleep;
+use tracing::info;
+
+use crate::action_log;
+use crate::admin::server::{AdminServer, Call, Reply};
+use crate::hub::connection::HubConnection;
+use crate::identity::state_dir::DirError;
+use crate::runtime::clock::Clock;
+use crate::runtime::executor::{Completion, Executor};
+use crate::runtime::lease::Lease;
+use crate::runtime::recorder::Recorder;
+use crate::runtime::watch_queue::WatchQueue;
+
+/// The spoke cannot start or continue.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    /// The cluster name is invalid.
+    #[error(transparent)]
+    Name(#[from] BadName),
+    #[error(transparent)]
+    Dir(#[from] DirError),
+    /// The agent stopped permanently.
+    #[error("{0}")]
+    Halted(String),
+    /// A task panicked. Restarting the spoke is safe.
+    #[error("an internal task failed: {0}")]
+    TaskFailed(JoinError),
+}
+
+pub(crate) struct EventLoop {
+    agent: Agent,
+    clock: Clock,
+    /// When the agent wants its next tick.
+    wake_at: Option<u64>,
+    executor: Executor,
+    lease: Lease,
+    hub: HubConnection,
+    admin: AdminServer,
+    recorder: Recorder,
+    watches: Arc<WatchQueue>,
+}
+
+impl EventLoop {
+    pub(crate) fn new(
+        agent: Agent,
+        clock: Clock,
+        executor: Executor,
+        lease: Lease,
+        hub: HubConnection,
+        admin: AdminServer,
+    ) -> Self {
+        let (recorder, watches) = (Recorder::default(), Arc::default());
+        Self { agent, clock, wake_at: None, executor, lease, hub, admin, recorder, watches }
+    }
+
+    pub(crate) async fn run(mut self, stop: impl Future<Output = ()> + Send) -> Result<(), RunError> {
+        tokio::pin!(stop);
+        loop {
+            self.poll_lease()?;
+            self.poll_timer()?;
+            let wake_at = [self.wake_at, self.lease.wake_at()].into_iter().flatten().min();
+            // Tokio's timers stop while the machine is suspended, so the delay is recomputed in every iteration.
+            let delay = wake_at.map(|at| Duration::from_millis(at.saturating_sub(self.clock.millis())));
+            // Not `biased`: ready branches are picked at random, so that a busy source cannot starve the others.
+            tokio::select! {
+                () = &mut stop => break,
+                Some(completion) = self.executor.next_completion() => self.on_completion(completion)?,
+                Some(event) = self.hub.next_event() => {
+                    let event = self.hub.handle(event);
+                    self.step_if_some(event)?;
+                }
+                Some(call) = self.admin.next_call() => self.on_admin_call(call)?,
+                observations = self.watches.next(limits::OBSERVATIONS_PER_TURN_MAX) => {
+                    self.step(observations.into_iter().map(Event::Observed))?;
+                }
+                () = sleep(delay.unwrap_or_default()), if delay.is_some() => {}
+            }
+        }
+        self.shut_down().await;
+        Ok(())
+    }
+
+    fn now(&self) -> Now {
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let unix_millis = u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX);
+        Now { mono_millis: self.clock.millis(), unix_millis }
+    }
+
+    fn poll_lease(&mut self) -> Result<(), RunError> {
+        let now = self.clock.millis();
+        let expiry = self.lease.take_expiry(now);
+        self.step_if_some(expiry)?;
+        if let Some((holder, secs)) = self.lease.start_renewal(now) {
+            self.executor.spawn(|cluster| async move {
+                Completion::LeaseRenewal { sent_at: now, result: cluster.lease(holder, secs).await }
+            });
+        }
+        Ok(())
+    }
+
+    fn poll_timer(&mut self) -> Result<(), RunError> {
+        let due = self.wake_at.take_if(|at| *at <= self.clock.millis());
+        self.step_if_some(due.map(|_| Event::Tick))
+    }
+
+    fn on_completion(&mut self, completion: Result<Completion, JoinError>) -> Result<(), RunError> {
+        match completion {
+            // A ledger load that was replaced by a newer one.
+            Err(error) if error.is_cancelled() => Ok(()),
+            Err(error) => Err(RunError::TaskFailed(error)),
+            Ok(Completion::Agent(event)) if matches!(*event, Event::Done { .. }) => self.on_responses(*event),
+            Ok(Completion::Agent(event)) => {
+                if let Event::Published(result) = &*event {
+                    self.recorder.status_published(result);
+                }
+                let is_ledger_loaded = matches!(*event, Event::Started { .. });
+                self.step([*event])?;
+                if is_ledger_loaded {
+                    self.hub.set_ready();
+                }
+                Ok(())
+            }
+            Ok(Completion::LeaseRenewal { sent_at, result }) => {
+                let change = self.lease.complete_renewal(sent_at, self.clock.millis(), &result);
+                self.step_if_some(change)
+            }
+            Ok(Completion::EventRecorded(result)) => {
+                self.recorder.event_finished(&result);
+                Ok(())
+            }
+        }
+    }
+
+    /// Passes an API response to the agent in one batch with those that are ready right after it.
+    fn on_responses(&mut self, first: Event) -> Result<(), RunError> {
+        let mut responses = vec![first];
+        while let Some(completion) = self.executor.try_next_completion() {
+            match completion {
+                Ok(Completion::Agent(event)) if matches!(*event, Event::Done { .. }) => responses.push(*event),
+                other => {
+                    self.step(responses)?;
+                    return self.on_completion(other);
+                }
+            }
+        }
+        self.step(responses)
+    }
+
+    /// Answers a query immediately. Suspend and resume go to the agent, which replies with an effect.
+    fn on_admin_call(&mut self, Call { request, reply }: Call) -> Result<(), RunError> {
+        let now = self.now();
+        let response = match request {
+            Ask::Status => {
+                let errors = Outside {
+                    lease_trouble: self.lease.wait_reason().to_owned(),
+                    ledger_trouble: self.executor.ledger_error(),
+                    hub_trouble: self.hub.last_error().to_owned(),
+                };
+                Ok(Told::Status(Box::new(self.agent.status(&errors, now))))
+            }
+            Ask::Explain { bundle } => self.agent.explain(bundle.as_deref(), now).map(Told::Explained),
+            Ask::Inventory { bundle } => self.agent.inventory(bundle.as_deref()).map(Told::Inventory),
+            Ask::Suspend { bundle, secs, reason } => {
+                let by = "drover-spoke suspend".to_owned();
+                return self
+                    .submit(Order::Suspend { bundle, span_millis: secs.saturating_mul(1_000), reason, by }, reply);
+            }
+            Ask::Resume { bundle } => return self.submit(Order::Resume { bundle }, reply),
+        };
+        let _ = reply.send(response);
+        Ok(())
+    }
+
+    fn submit(&mut self, command: Order, reply: Reply) -> Result<(), RunError> {
+        let event = self.admin.submit(command, reply);
+        self.step([event])
+    }
+
+    fn step_if_some(&mut self, event: Option<Event>) -> Result<(), RunError> {
+        event.map_or(Ok(()), |event| self.step([event]))
+    }
+
+    /// Passes events to the agent and dispatches its effects. The process can be paused at any point and for any length
+    /// of time, so an expired Lease is always reported before the other events.
+    fn step(&mut self, events: impl IntoIterator<Item = Event>) -> Result<(), RunError> {
+        let now = self.now();
+        let expiry = self.lease.take_expiry(now.mono_millis);
+        for effect in self.agent.steps(expiry.into_iter().chain(events), now) {
+            self.dispatch(effect)?;
+        }
+        Ok(())
+    }
+
+    fn dispatch(&mut self, effect: Effect) -> Result<(), RunError> {
+        action_log::write(&effect);
+        let executor = &mut self.executor;
+        match effect {
+            Effect::Load { id } => executor.load_ledger(id),
+            Effect::Store { token, write } => {
+                executor
+                    .spawn(|cluster| async move { Event::Stored { token, result: cluster.store(write).await }.into() });
+            }
+            Effect::Execute { id, op } => {
+                executor.spawn(|cluster| async move { Event::Done { id, outcome: cluster.execute(op).await }.into() });
+            }
+            Effect::Recover { only } => {
+                executor.spawn(|cluster| async move { Event::Recovered(marked(&*cluster, only).await).into() });
+            }
+            Effect::Publish { data } => {
+                executor.spawn(|cluster| async move { Event::Published(cluster.publish(data).await).into() });
+            }
+            Effect::Tell(event) => {
+                if self.recorder.try_start_event() {
+                    executor.spawn(|cluster| async move { Completion::EventRecorded(cluster.tell(event).await) });
+                }
+            }
+            Effect::Watch(kinds) => executor.watch(kinds, self.watches.sink()),
+            Effect::Send(message) => self.hub.send(message),
+            Effect::EndSession { why: reason } => self.hub.close_session(&reason),
+            Effect::Obeyed { id, result } => self.admin.complete(id, result),
+            Effect::Wake { at_mono_millis } => self.wake_at = at_mono_millis,
+            Effect::Halt { why: reason } => return Err(RunError::Halted(reason)),
+        }
+        Ok(())
+    }
+
+    /// Starts nothing new, lets the requests in flight finish, and then releases the Lease to the next spoke.
+    async fn shut_down(mut self) {
+        info!("shutting down");
+        self.hub.shut_down();
+        self.executor.watch(BTreeMap::new(), self.watches.sink());
+        self.executor.shut_down(self.lease.held_as()).await;
+    }
+}
+
+#[cfg(test)]
+mod tests;
