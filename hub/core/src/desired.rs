@@ -9,8 +9,8 @@
 //! was. A bundle that is neither in `bundles` nor in `held` is no longer declared.
 
 mod chart;
-mod combine;
-pub mod early;
+mod combination;
+pub mod early_binding;
 mod forbidden;
 mod goals;
 pub mod health;
@@ -24,15 +24,14 @@ mod providers;
 pub mod publish;
 mod recipe;
 pub mod remote;
-pub mod scope;
 mod settings;
 pub mod sops;
-mod unlisted;
+mod unread_files;
 mod unused;
 mod variables;
-mod wanted;
+mod source_recipes;
 
-pub use combine::{Clusters, Combination, Tools};
+pub use combination::{Clusters, Combination, Tools};
 pub use forbidden::forbidden;
 pub use goals::{
     BundleGoals, Checked, ClusterFacts, Goals, Inputs, Last, PairContent, Rendering, Renderings, goals, goals_after,
@@ -45,10 +44,10 @@ pub use kustomization::base_files;
 pub use meta::{ObjectMeta, VariantMeta};
 pub use patch::Patch;
 pub use recipe::Recipe;
-pub use unlisted::unlisted;
+pub use unread_files::unlisted;
 pub use unused::unused;
 pub use variables::{Common, Layer, Layers, Resolved, layers, needed_variables};
-pub use wanted::{Rules, Turns, Wanted, wanted};
+pub use source_recipes::{Rules, Turns, Wanted, wanted};
 
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ mod fetch_base;
 mod ignored;
 pub mod lock;
 pub mod plan;
-mod role;
+mod source_role;
 mod tree;
 mod variable_notes;
 
@@ -31,7 +31,7 @@ use serde_json::Value as Json;
 use crate::engine::manifests::Rendered;
 use crate::parallel::side_by_side;
 use crate::renderer::Renderer;
-pub use role::{Role, RoleError, SOURCE};
+pub use source_role::{Role, RoleError, SOURCE};
 pub use tree::TreeError;
 
 /// What counts for a working tree: it lies on this machine.

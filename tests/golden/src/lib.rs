@@ -33,7 +33,7 @@ mod case;
 mod fleet;
 mod print;
 mod steps;
-mod upsets;
+mod faults;
 
 pub use case::{Case, Commit, Word};
 pub use print::print;

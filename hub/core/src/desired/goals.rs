@@ -7,12 +7,12 @@ use proto_model::bind::{BindError, Problem, check_value};
 use proto_model::{Digest, Variables, Variant};
 use roaring::RoaringBitmap;
 
-use super::combine::{Clusters, Combination, Tools};
+use super::combination::{Clusters, Combination, Tools};
 use super::input::RenderInput;
 use super::meta::VariantMeta;
 use super::recipe::Recipe;
 use super::variables::{Common, Layers, fill_optional, layers, needed_variables, optional_names};
-use super::wanted::Wanted;
+use super::source_recipes::Wanted;
 use super::{health, sops};
 use crate::source::catalog::spec::{BundleSpec, RolloutPolicySpec};
 use crate::source::catalog::{Catalog, Declared, Defect, Guard, full_name};

@@ -7,7 +7,7 @@ use proto_model::{Digest, Settings, Variables};
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 
-use super::combine::Tools;
+use super::combination::Tools;
 use super::lock::Origin;
 use super::patch::Patch;
 use crate::source::catalog::spec::Lookup;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_model::{bind, limits};
 use serde_json::Value as Json;
 
-use super::early::{self, Listed, Need};
+use super::early_binding::{self, Listed, Need};
 use super::input::{Additions, Base, InputFile};
 use super::paths::{Found, Reader, join};
 use super::remote::{RemoteBase, Remotes};
@@ -299,7 +299,7 @@ impl Walk<'_> {
 
     fn generators(&mut self, place: Place<'_>, root: &Node) {
         let json: Json = root.to_json();
-        match early::generator_needs(&json, self.listed) {
+        match early_binding::generator_needs(&json, self.listed) {
             // Flux substitutes after the build, where `substitute: disabled` is visible.
             _ if bind::is_flux(self.listed) => {}
             Ok(needs) => self.needs.extend(needs),
@@ -329,7 +329,7 @@ impl Walk<'_> {
         if let Some(bytes) = self.reader.content(&target)
             && let Ok(text) = std::str::from_utf8(&bytes)
         {
-            match early::text_needs(text, self.listed) {
+            match early_binding::text_needs(text, self.listed) {
                 Ok(needs) => self.needs.extend(needs),
                 Err(message) => self.reader.defect(&target, 0, &message),
             }

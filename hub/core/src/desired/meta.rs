@@ -10,7 +10,7 @@ use proto_model::variant::{BASELINE_APPLY_RULES, Binds, Dependency, OnRemoval};
 use proto_model::{Digest, HealthCheck, Identity, Object, Settings, Variables, Variant, Wishes};
 use serde_json::{Value as Json, json};
 
-use super::scope;
+use crate::source::kind_scope;
 use crate::planner::guard::Identities;
 
 /// What of a variant's objects can be told without their bodies.
@@ -150,7 +150,7 @@ impl ObjectMeta {
         let manifest = object.manifest();
         let digest = object.digest;
         let mut identity = identity(&manifest).map_err(|bad| MetaError::Object { digest, bad })?;
-        if identity.namespace.is_empty() && scope::scope(&identity.kind) != Some(scope::Scope::Cluster) {
+        if identity.namespace.is_empty() && kind_scope::scope(&identity.kind) != Some(kind_scope::Scope::Cluster) {
             identity.namespace = settings.namespace.clone().unwrap_or_default();
         }
         let labels = manifest.pointer("/metadata/labels").and_then(Json::as_object).into_iter().flatten();

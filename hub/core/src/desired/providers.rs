@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use proto_model::limits;
 
-use super::combine::{Clusters, Combination, Tools};
+use super::combination::{Clusters, Combination, Tools};
 use super::input::{How, Provider};
 use super::recipe::Recipe;
 use super::variables::Common;

@@ -8,14 +8,14 @@ use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 use proto_model::{Settings, limits};
 use serde_json::{Map, Value as Json};
 
-use super::early::{self, Listed, Need};
+use super::early_binding::{self, Listed, Need};
 use super::input::{Additions, Chart, Helm, How, InputFile};
 use super::lock::{LOCK_FILE, Lock, Origin};
 use super::patch::{Patch, Room};
 use super::paths::{Found, Reader, below, join};
 use super::providers::ProviderRecipe;
 use super::remote::Remotes;
-use super::wanted::Rules;
+use super::source_recipes::Rules;
 use super::{chart, kustomization};
 use crate::source::catalog::spec::{BundleSpec, HelmSpec, Override};
 use crate::source::catalog::{Declared, Defect, directory};
@@ -160,7 +160,7 @@ impl Maker<'_> {
         extra.values.retain(|values| !values.is_empty());
         let field = format!("{field}.{}", if over.values.is_empty() { "valuesFiles" } else { "values" });
         for values in &extra.values {
-            match early::needs(&Json::Object(values.clone()), listed) {
+            match early_binding::needs(&Json::Object(values.clone()), listed) {
                 Ok(needs) => extra.needs.extend(needs),
                 Err(message) => made.defects.push(self.item.defect(&field, message)),
             }
@@ -321,7 +321,7 @@ impl Maker<'_> {
             }
             values_files.push(target);
         }
-        match early::needs(&Json::Object(spec.values.clone()), listed) {
+        match early_binding::needs(&Json::Object(spec.values.clone()), listed) {
             Ok(found) => needs.extend(found),
             Err(message) => made.defects.push(self.item.defect(&field("values"), message)),
         }
@@ -430,7 +430,7 @@ fn file_needs(bytes: &[u8], listed: &Listed) -> Result<BTreeSet<Need>, (u32, Str
     let documents = yaml::read(bytes).map_err(|error| (error.line, error.message))?;
     let mut needs = BTreeSet::new();
     for document in documents {
-        needs.extend(early::needs(&document.root.to_json(), listed).map_err(|message| (document.line, message))?);
+        needs.extend(early_binding::needs(&document.root.to_json(), listed).map_err(|message| (document.line, message))?);
     }
     Ok(needs)
 }

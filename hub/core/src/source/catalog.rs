@@ -8,13 +8,13 @@
 //! **Invariant:** nothing that is written is ignored in silence. A field that is unknown is a
 //! defect.
 
-mod across;
+mod references;
 mod amount;
-mod check;
-mod circles;
+mod validate;
+mod cycles;
 mod document;
 mod guard;
-mod may;
+mod permissions;
 mod parse;
 mod policy_spec;
 mod scalar;
@@ -30,7 +30,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 pub use amount::{Amount, Span};
-pub use check::url as check_url;
+pub use validate::url as check_url;
 pub use guard::{Allowance, Guard, GuardSpec};
 pub(crate) use parse::directory;
 pub use parse::{Cache, Parsed, parse, parse_within};

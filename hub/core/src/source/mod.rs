@@ -1,5 +1,6 @@
 //! Reads the files of a commit into a catalog of clusters, bundles and policies.
 
+pub mod kind_scope;
 pub mod catalog;
 pub mod credentials;
 pub mod selector;

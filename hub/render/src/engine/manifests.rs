@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_core::desired::meta::{MetaError, ObjectMeta};
-use hub_core::desired::scope::{self, Scope};
+use hub_core::source::kind_scope::{self, Scope};
 use hub_core::desired::{RenderInput, VariantMeta};
 use hub_core::source::catalog::Defect;
 use hub_core::source::yaml::{self, Data, Node};
@@ -199,7 +199,7 @@ impl Scopes {
     }
 
     fn scope(&self, kind: &GroupKind) -> Option<Scope> {
-        scope::scope(kind).or_else(|| self.0.get(kind).copied())
+        kind_scope::scope(kind).or_else(|| self.0.get(kind).copied())
     }
 }
 

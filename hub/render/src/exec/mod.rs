@@ -13,7 +13,7 @@ mod sandbox;
 mod scratch;
 mod spawn;
 mod version;
-mod work;
+mod work_dir;
 
 use std::fmt;
 use std::os::unix::fs::MetadataExt as _;
@@ -25,7 +25,7 @@ use proto_model::limits;
 pub use child::{CHILD_ARG, child_main};
 pub(crate) use run::Failure;
 pub use run::Limits;
-pub(crate) use work::Work;
+pub(crate) use work_dir::Work;
 
 use child::{Enforced, Online, Request};
 use run::{Job, Secret, run};

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::child::Online;
 use super::run::{Failure, Secret};
-use super::work::Work;
+use super::work_dir::Work;
 use super::{Programs, Tool};
 
 /// What names servers and says whom to trust, where the system has it.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::{WORK_PREFIX, work};
+use super::{WORK_PREFIX, work_dir};
 
 const PREFIX: &str = "drover-render-";
 /// The file in a temporary folder that its process holds locked.
@@ -42,7 +42,7 @@ impl Scratch {
 
     fn given(folder: &Path) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
-        work::empty(folder, WORK_PREFIX)?;
+        work_dir::empty(folder, WORK_PREFIX)?;
         // Programs are given absolute paths without links in them.
         Ok(Self { folder: folder.canonicalize()?, _temporary: None })
     }

@@ -289,7 +289,7 @@ fn contents<'a>(tree: &'a Offline, bundle: &str) -> impl Iterator<Item = (&'a st
 /// The identity as the cluster will have it, as far as that can be told here.
 fn placed(object: &Json, namespace: Option<&str>) -> Option<Identity> {
     let mut id = identity(object).ok()?;
-    let is_open = hub_core::desired::scope::scope(&id.kind) != Some(hub_core::desired::scope::Scope::Cluster);
+    let is_open = hub_core::source::kind_scope::scope(&id.kind) != Some(hub_core::source::kind_scope::Scope::Cluster);
     if id.namespace.is_empty() && is_open {
         id.namespace = namespace.unwrap_or_default().to_owned();
     }

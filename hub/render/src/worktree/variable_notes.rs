@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use hub_core::desired::ObjectMeta;
 use hub_core::desired::early::Listed;
-use hub_core::desired::scope::scope;
+use hub_core::source::kind_scope::scope;
 use hub_core::source::catalog::Defect;
 use proto_model::bind::{self, Form};
 use proto_model::object::annotation;

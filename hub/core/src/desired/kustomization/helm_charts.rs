@@ -5,7 +5,7 @@ use serde_json::{Map, Value as Json};
 
 use super::{Place, Walk};
 use crate::desired::chart::{self, scalar};
-use crate::desired::early;
+use crate::desired::early_binding;
 use crate::desired::input::{Chart, Helm, Inflation};
 use crate::desired::lock::Origin;
 use crate::desired::paths::{Found, join};
@@ -66,7 +66,7 @@ impl Walk<'_> {
             ..Helm::default()
         };
         for values in &helm.values {
-            self.needs.extend(early::needs(&Json::Object(values.clone()), self.listed)?);
+            self.needs.extend(early_binding::needs(&Json::Object(values.clone()), self.listed)?);
         }
         let namespace = text("namespace").or_else(|| self.inherit_namespace());
         Ok(Inflation { kustomization: place.file.to_owned(), namespace, helm })

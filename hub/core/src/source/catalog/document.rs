@@ -7,7 +7,7 @@ use proto_model::{limits, name};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::check::{self, Finding};
+use super::validate::{self, Finding};
 use super::spec::{BundleSpec, ClusterSpec, HealthCheckSpec, RolloutPolicySpec, SourceSpec, VariableSetSpec};
 use super::{API_VERSION, Declared};
 use crate::source::selector::check_label;
@@ -127,32 +127,32 @@ fn header(root: &Node, kind: Option<&str>, read: &mut Read) -> Result<(), Findin
     read.item = Some(match found {
         Kind::Cluster => {
             let item = declared::<ClusterSpec>(root, spec, metadata)?;
-            check::cluster(&item, &mut read.findings);
+            validate::cluster(&item, &mut read.findings);
             Item::Cluster(item.into())
         }
         Kind::VariableSet => {
             let item = declared::<VariableSetSpec>(root, spec, metadata)?;
-            check::variable_set(&item, &mut read.findings);
+            validate::variable_set(&item, &mut read.findings);
             Item::VariableSet(item.into())
         }
         Kind::Bundle => {
             let item = declared::<BundleSpec>(root, &expand_variables(spec.clone()), metadata)?;
-            check::bundle(&item, &mut read.findings);
+            validate::bundle(&item, &mut read.findings);
             Item::Bundle(item.into())
         }
         Kind::RolloutPolicy => {
             let item = declared::<RolloutPolicySpec>(root, spec, metadata)?;
-            check::policy(&item, &mut read.findings);
+            validate::policy(&item, &mut read.findings);
             Item::RolloutPolicy(item.into())
         }
         Kind::HealthCheck => {
             let item = declared::<HealthCheckSpec>(root, spec, metadata)?;
-            check::health_check(&item, &mut read.findings);
+            validate::health_check(&item, &mut read.findings);
             Item::HealthCheck(item.into())
         }
         Kind::Source => {
             let item = declared::<SourceSpec>(root, spec, metadata)?;
-            check::source(&item, &mut read.findings);
+            validate::source(&item, &mut read.findings);
             Item::Source(item.into())
         }
     });

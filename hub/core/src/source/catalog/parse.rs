@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use proto_model::limits;
 
-use super::check::{Finding, Weight};
+use super::validate::{Finding, Weight};
 use super::document::{self, Item, Kind, Read};
 use super::spec::May;
-use super::{Catalog, Declared, Defect, across, full_name, shown};
+use super::{Catalog, Declared, Defect, references, full_name, shown};
 use crate::source::tree::{File, Snapshot, is_declaration};
 use crate::source::yaml;
 
@@ -104,7 +104,7 @@ pub fn parse_within(
     }
     state.keep_unreadable();
     state.forget_forbidden();
-    across::check(&mut state.catalog, state.last, source, &mut state.defects);
+    references::check(&mut state.catalog, state.last, source, &mut state.defects);
     state.catalog.variable_sets.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
     state.catalog.health_checks.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
     Parsed { catalog: state.catalog, defects: state.defects.into_iter().collect() }

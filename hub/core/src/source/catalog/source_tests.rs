@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use proto_model::{Digest, limits};
 
 use super::*;
-use crate::desired::wanted;
+use crate::desired::source_recipes;
 use crate::source::tree::{File, Mode, Snapshot};
 
 fn snapshot(files: &[(&str, &str)]) -> Snapshot {

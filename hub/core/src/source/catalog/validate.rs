@@ -1,6 +1,6 @@
 //! What the types alone cannot say: rules within one document.
 
-mod applying;
+mod apply_options;
 
 use std::collections::BTreeMap;
 
@@ -203,7 +203,7 @@ pub(super) fn source(item: &Declared<SourceSpec>, out: &mut Vec<Finding>) {
     let globs = spec.may.namespaces.iter().flatten();
     findings.at_most("spec.may.namespaces", globs.clone().count(), limits::GLOBS_PER_SOURCE_MAX);
     for (at, glob) in globs.enumerate() {
-        if super::may::matcher(glob).is_none() {
+        if super::permissions::matcher(glob).is_none() {
             findings.defect(&format!("spec.may.namespaces.{at}"), format!("{glob:?} is no glob"));
         }
     }
@@ -243,7 +243,7 @@ pub(super) fn bundle(item: &Declared<BundleSpec>, out: &mut Vec<Finding>) {
     shape(item, &mut findings);
     variables(item, &mut findings);
     render(item, &mut findings);
-    applying::check(item, &mut findings);
+    apply_options::check(item, &mut findings);
 }
 
 fn shape(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::circles::circles;
+use super::cycles::circles;
 use super::parse::directory;
 use super::{Catalog, Declared, Defect, full_name};
 use crate::source::catalog::spec::BundleSpec;

@@ -8,7 +8,7 @@ use proto_model::{Digest, Variables, limits};
 use roaring::RoaringBitmap;
 use serde_json::json;
 
-use super::early::Need;
+use super::early_binding::Need;
 use super::goals::ClusterFacts;
 use super::input::{How, RENDERER_VERSION, RenderInput};
 use super::recipe::{Extra, Recipe, defaults};

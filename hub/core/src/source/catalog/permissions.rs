@@ -10,7 +10,7 @@ use super::source_spec::{Declarable, May};
 use super::spec::BundleSpec;
 use super::{Declared, Defect, service_account};
 use crate::desired::VariantMeta;
-use crate::desired::scope::{Scope, scope};
+use crate::source::kind_scope::{Scope, scope};
 
 /// Where objects lie that name no namespace, and whose bundle names none.
 const DEFAULT_NAMESPACE: &str = "default";

@@ -6,7 +6,7 @@ use super::input::How;
 use super::kustomization::NAMES;
 use super::paths::{below, join};
 use super::recipe::{Recipe, globset, is_beyond, relative};
-use super::wanted::Wanted;
+use super::source_recipes::Wanted;
 use crate::source::catalog::{Catalog, directory};
 use crate::source::tree::{Snapshot, is_vendored};
 
