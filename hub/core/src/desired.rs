@@ -1,12 +1,15 @@
-//! What every cluster should run: which files each bundle is rendered from, and for each cluster
-//! the variant and the variables it should end up with.
+//! Computes the desired state: the files that each bundle is rendered from, and the variant and variables that each
+//! cluster should run.
 //!
-//! The shell around it does the work between the two: [`wanted`] says what to render and under
-//! which digest, the shell renders what is new, and [`goals`] puts clusters and renderings
-//! together.
+//! There are two pure steps, and the caller renders between them. [`source_recipes`] builds a *recipe* for each bundle,
+//! which lists its input files. Each *combination* of target, overrides and early variables that some cluster uses is
+//! one rendering, identified by a digest. [`goals`] then assigns the renderings to clusters.
 //!
-//! **Invariant:** a bundle of which anything is wrong is in `held`, and its goal stays what it
-//! was. A bundle that is neither in `bundles` nor in `held` is no longer declared.
+//! **Invariant:** the input files of a rendering are known before any program runs, and results whose inputs did not
+//! change are not recomputed.
+//!
+//! **Invariant:** a bundle with any defect is in `held` and keeps its previous goal. A bundle that is in neither
+//! `bundles` nor `held` is no longer declared.
 
 mod chart;
 mod combination;
@@ -26,10 +29,10 @@ mod recipe;
 pub mod remote;
 mod settings;
 pub mod sops;
+mod source_recipes;
 mod unread_files;
 mod unused;
 mod variables;
-mod source_recipes;
 
 pub use combination::{Clusters, Combination, Tools};
 pub use forbidden::forbidden;
@@ -44,10 +47,10 @@ pub use kustomization::base_files;
 pub use meta::{ObjectMeta, VariantMeta};
 pub use patch::Patch;
 pub use recipe::Recipe;
+pub use source_recipes::{Rules, Turns, Wanted, wanted};
 pub use unread_files::unlisted;
 pub use unused::unused;
 pub use variables::{Common, Layer, Layers, Resolved, layers, needed_variables};
-pub use source_recipes::{Rules, Turns, Wanted, wanted};
 
 #[cfg(test)]
 mod tests;

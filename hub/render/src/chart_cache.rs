@@ -1,4 +1,4 @@
-//! Charts from elsewhere: fetched once, kept by the digest that the source's lock gives them.
+//! Fetches remote charts and caches them on disk, by the digest that `drover.lock` pins.
 
 mod eviction;
 
@@ -13,15 +13,14 @@ use proto_model::{Digest, limits};
 
 use crate::exec::Programs;
 
-/// Finds credentials by name; its error says which file is wrong, and what to do.
+/// Looks up credentials by name. An error names the invalid file and the next step.
 type Find = dyn Fn(&str) -> Result<Access, String> + Send + Sync;
 
-/// Where archives are kept, and what they are fetched with.
 #[derive(Clone, Default)]
 pub struct Charts {
-    /// A folder of our own; `None` keeps nothing from one use to the next.
+    /// `None` disables caching.
     folder: Option<PathBuf>,
-    /// `None` where nobody said where credentials lie.
+    /// `None` if no credentials directory is configured.
     find: Option<Arc<Find>>,
 }
 
@@ -32,22 +31,19 @@ impl fmt::Debug for Charts {
 }
 
 impl Charts {
-    /// Kept in a folder, which is made when it is needed.
+    /// Caches charts in `folder`, which is created on first use.
     #[must_use]
     pub fn in_folder(folder: impl Into<PathBuf>) -> Self {
         Self { folder: Some(folder.into()), ..Self::default() }
     }
 
-    /// With credentials, which are asked for anew at each fetch.
+    /// Sets the credentials lookup. It is called for every fetch, so rotated credentials take effect.
     #[must_use]
     pub fn with_credentials(self, find: impl Fn(&str) -> Result<Access, String> + Send + Sync + 'static) -> Self {
         Self { find: Some(Arc::new(find)), ..self }
     }
 
-    /// Fetches the archive of a chart, with the credentials of that name. Blocks.
-    ///
-    /// # Errors
-    /// It cannot be fetched: what, and what to do.
+    /// Downloads a chart's archive with the named credentials, bypassing the cache. Blocks.
     pub fn fetch(&self, programs: &Programs, origin: &Origin, credentials: Option<&str>) -> Result<Vec<u8>, String> {
         let fetched = credentials.map(|name| self.access(name)).transpose();
         let fetched = fetched.and_then(|access| programs.pull(origin, access.as_ref()));
@@ -57,14 +53,13 @@ impl Charts {
     fn access(&self, name: &str) -> Result<Access, String> {
         match &self.find {
             Some(find) => find(name),
-            None => Err(format!("it needs credentials {name}: give --credentials-dir DIR, with a folder of that name")),
+            None => Err(format!(
+                "credentials {name} are required; pass --credentials-dir DIR, where DIR has a folder of that name"
+            )),
         }
     }
 
-    /// The archive of a chart, kept or fetched. Blocks.
-    ///
-    /// # Errors
-    /// It cannot be fetched, or has other bytes than are pinned: what, and what to do.
+    /// A chart's archive, from the cache or downloaded and verified against `digest`. Blocks.
     pub fn get(
         &self,
         programs: &Programs,
@@ -72,30 +67,29 @@ impl Charts {
         credentials: Option<&str>,
         digest: &Digest,
     ) -> Result<Arc<[u8]>, String> {
-        let kept = self.path(digest);
-        if let Some(bytes) = kept.as_ref().and_then(|path| fs::read(path).ok())
+        let cached = self.path(digest);
+        if let Some(bytes) = cached.as_ref().and_then(|path| fs::read(path).ok())
             && Digest::of(&bytes) == *digest
         {
-            kept.iter().for_each(|path| eviction::used(path));
+            cached.iter().for_each(|path| eviction::used(path));
             return Ok(bytes.into());
         }
         let bytes = self.fetch(programs, origin, credentials)?;
-        let found = Digest::of(&bytes);
-        if found != *digest {
-            let words = origin.words();
+        let actual = Digest::of(&bytes);
+        if actual != *digest {
+            let chart = origin.words();
             return Err(format!(
-                "{words} has other bytes than {LOCK_FILE} pins: sha256:{found}, not sha256:{digest}. Somebody \
-                 published that version anew: look at it, then run `drover lock --update`"
+                "{chart} does not match the digest in {LOCK_FILE}: got sha256:{actual}, expected \
+                     sha256:{digest}. This version was republished; review it, then run `drover lock --update`"
             ));
         }
-        if let Some(path) = kept {
-            // Where it cannot be kept, it is fetched again.
+        if let Some(path) = cached {
+            // A failed write only means that the chart is fetched again.
             let _ = keep(&path, &bytes).map(|()| eviction::make(&path, limits::CHARTS_KEPT_BYTES_MAX));
         }
         Ok(bytes.into())
     }
 
-    /// Whether an archive is kept.
     pub(crate) fn keeps(&self, digest: &Digest) -> bool {
         self.path(digest).is_some_and(|path| path.is_file())
     }
@@ -105,7 +99,7 @@ impl Charts {
     }
 }
 
-/// Writes a file whole or not at all: what is there has been checked.
+/// Writes the file atomically, so that the cache never has a partial archive.
 fn keep(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let folder = path.parent().unwrap_or(Path::new("."));
     fs::create_dir_all(folder)?;

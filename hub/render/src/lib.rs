@@ -1,4 +1,7 @@
-//! Rendering: from a bundle's files to its objects, as kubectl would read them.
+//! Renders a bundle's files into Kubernetes objects, from plain manifests, Helm or Kustomize.
+//!
+//! Imports run one way: `worktree` → `renderer` → `engine`, `chart_cache` → `generated` → `manifest`, `exec` → `error`,
+//! `redact`.
 
 mod chart_cache;
 pub mod engine;

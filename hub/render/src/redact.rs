@@ -1,18 +1,16 @@
-//! What Helm and Kustomize say, without what they quote of values, patches and literals: these may be
-//! those of a Secret, and what is said here goes to logs, to files of results and to everybody who may
-//! look.
+//! Removes quoted values, patches and literals from the errors of Helm and Kustomize. They may come from a Secret, and
+//! errors reach logs, result files and every user with read access.
 
 use std::borrow::Cow;
 
-/// In place of what was quoted.
 const LEFT_OUT: &str = "…";
 
-/// A complaint without the content that it quotes.
+/// Redacts the content that an error quotes.
 pub(crate) fn discreet(text: &str) -> String {
     let mut text = Cow::Borrowed(text);
-    // Where the end is not found, all that follows goes: it could be anything.
+    // If the end marker is missing, everything after the start marker is redacted.
     for (from, to) in [
-        // The configuration of a transformer, with its patches, as YAML.
+        // A transformer's configuration as YAML, including its patches.
         ("with config: `", "\n`: "),
         ("[patch: ", "\"]"),
         ("literal source", ", expected key=value"),
@@ -28,7 +26,7 @@ pub(crate) fn discreet(text: &str) -> String {
     text.lines().map(of_schema).collect::<Vec<_>>().join("\n")
 }
 
-/// Leaves out what stands between a mark and the last of another.
+/// Redacts the text between the first `from` and the last `to`.
 fn between(text: &str, from: &str, to: &str) -> Option<String> {
     let start = text.find(from)? + from.len();
     let (head, rest) = text.split_at(start);
@@ -36,17 +34,17 @@ fn between(text: &str, from: &str, to: &str) -> Option<String> {
     Some(format!("{head}{LEFT_OUT}{tail}"))
 }
 
-/// A patch that stands in a kustomization itself and cannot be read is taken for the name of a file.
+/// Kustomize treats an unparsable inline patch as a file name, and quotes it as one.
 fn inline_patch(text: &str) -> Cow<'_, str> {
     const MARK: &str = "evalsymlink failure on '";
     let name = text.split(MARK).nth(1).map(|rest| rest.split("' : ").next().unwrap_or(rest));
     match name.filter(|name| name.contains(['\n', '{'])) {
-        Some(_) => "a patch that stands in the kustomization itself cannot be read; look at its YAML".into(),
+        Some(_) => "an inline patch in the kustomization cannot be parsed; check its YAML syntax".into(),
         None => text.into(),
     }
 }
 
-/// Leaves out texts in quotes behind words that speak of parsing them, and all between backticks.
+/// Redacts quoted strings that follow a word such as `parsing`, and all text in backticks.
 fn quoted(text: &str) -> String {
     const PARSED: [&str; 5] = ["parse ", "parsing ", "parsing time ", "parsing duration ", "parse template "];
     let (mut out, mut rest) = (String::with_capacity(text.len()), text);
@@ -54,7 +52,7 @@ fn quoted(text: &str) -> String {
         let (head, tail) = rest.split_at(at);
         let quote = if tail.starts_with('"') { '"' } else { '`' };
         out.push_str(head);
-        let is_parsed = PARSED.iter().any(|words| head.ends_with(words));
+        let is_parsed = PARSED.iter().any(|phrase| head.ends_with(phrase));
         let end = end_of_quote(tail, quote);
         if quote == '`' || is_parsed {
             out.extend([quote, LEFT_OUT.chars().next().unwrap_or(quote), quote]);
@@ -67,41 +65,41 @@ fn quoted(text: &str) -> String {
     out
 }
 
-/// Where a quoted text ends, behind its quote.
+/// The index just after the closing quote.
 fn end_of_quote(text: &str, quote: char) -> usize {
-    let mut hidden = false;
-    for (at, letter) in text.char_indices().skip(1) {
-        match letter {
-            _ if hidden => hidden = false,
-            '\\' if quote == '"' => hidden = true,
-            _ if letter == quote => return at + letter.len_utf8(),
+    let mut is_escaped = false;
+    for (at, character) in text.char_indices().skip(1) {
+        match character {
+            _ if is_escaped => is_escaped = false,
+            '\\' if quote == '"' => is_escaped = true,
+            _ if character == quote => return at + character.len_utf8(),
             _ => {}
         }
     }
     text.len()
 }
 
-/// What a schema says of a value, without the value: `- at '/password': 'x' does not match pattern …`.
+/// Redacts the value in a schema error such as `- at '/password': 'x' does not match pattern …`.
 fn of_schema(line: &str) -> Cow<'_, str> {
     let Some(start) = line.find("at '").filter(|at| line[..*at].trim_matches([' ', '-']).is_empty()) else {
         return line.into();
     };
     let Some(end) = line[start..].find("': ").map(|at| start + at + "': ".len()) else { return line.into() };
-    let (head, said) = line.split_at(end);
-    if said.starts_with('\'') {
-        if said.ends_with("' failed") {
+    let (head, detail) = line.split_at(end);
+    if detail.starts_with('\'') {
+        if detail.ends_with("' failed") {
             return line.into();
         }
         let verdict =
-            ["' does not match ", "' is not valid "].iter().find_map(|words| Some(&said[said.rfind(words)?..]));
-        // Behind the format that it should have stands what is wrong with the value.
-        let verdict = verdict.map(|words| words.split(": ").next().unwrap_or(words));
+            ["' does not match ", "' is not valid "].iter().find_map(|phrase| Some(&detail[detail.rfind(phrase)?..]));
+        // The detail after the expected format may quote the value.
+        let verdict = verdict.map(|phrase| phrase.split(": ").next().unwrap_or(phrase));
         return format!("{head}'{LEFT_OUT}{}", verdict.unwrap_or("'")).into();
     }
-    match said.split_once(": got ") {
-        Some((what, numbers)) if numbers.starts_with(|first: char| first.is_ascii_digit() || first == '-') => {
-            let wanted = numbers.split_once(", want ").map_or("", |(_, wanted)| wanted);
-            format!("{head}{what}: got {LEFT_OUT}, want {wanted}").into()
+    match detail.split_once(": got ") {
+        Some((keyword, numbers)) if numbers.starts_with(|first: char| first.is_ascii_digit() || first == '-') => {
+            let expected = numbers.split_once(", want ").map_or("", |(_, expected)| expected);
+            format!("{head}{keyword}: got {LEFT_OUT}, want {expected}").into()
         }
         _ => line.into(),
     }
@@ -112,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_of_patches_and_literals_is_left() {
+    fn redacts_patches_and_literals() {
         let patch = "Error: trouble configuring builtin PatchTransformer with config: `\npatch: |\n  password: \"hunter2\"]\n   \
                      x: [`: [\n`: unable to parse SM or JSON patch from [patch: \"password: \\\"hunter2\\\"]\\n x: [\"]";
         for text in [
@@ -130,14 +128,14 @@ mod tests {
             "- at '/a': 'hunter2' has another fault",
             "- at '/pin': maximum: got 123,456, want 4",
         ] {
-            let said = discreet(text);
-            assert!(!said.contains("hunter") && !said.contains("123,456") && !said.contains("ter2"), "{said}");
+            let detail = discreet(text);
+            assert!(!detail.contains("hunter") && !detail.contains("123,456") && !detail.contains("ter2"), "{detail}");
         }
         assert!(discreet(patch).ends_with("unable to parse SM or JSON patch from [patch: …\"]"), "{}", discreet(patch));
     }
 
     #[test]
-    fn what_helps_stays() {
+    fn keeps_text_without_values() {
         for text in [
             "no matches for Id Secret.v1.[noGrp]/zzz.[noNs]; failed to find unique target",
             "remove operation does not apply: doc is missing path: \"/data/no\": missing value",

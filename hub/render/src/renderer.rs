@@ -1,4 +1,4 @@
-//! What renders: the programs of this machine, and what charts are rendered for.
+//! The entry point for rendering: fetches an input's remote charts and runs the engine.
 
 use std::sync::Arc;
 
@@ -12,17 +12,14 @@ use crate::engine::manifests::{Rendered, at_file, too_many_bytes};
 use crate::error::Unrendered;
 use crate::exec::Programs;
 
-/// The Kubernetes version that charts are rendered for where nobody says one.
+/// The default Kubernetes version for charts.
 pub const KUBE_VERSION: &str = "1.33";
 
-/// What renders.
 #[derive(Clone, Debug)]
 pub struct Renderer {
-    /// The Kubernetes version that charts are rendered for where their bundle says none.
+    /// The Kubernetes version for bundles that do not set one.
     pub kube_version: String,
-    /// Helm and Kustomize.
     pub programs: Arc<Programs>,
-    /// Charts from elsewhere.
     pub charts: Charts,
 }
 
@@ -33,31 +30,25 @@ impl Default for Renderer {
 }
 
 impl Renderer {
-    /// The versions of the programs, which are part of what addresses a rendering. Blocks where one is new.
+    /// The program versions, which are part of each rendering's digest. Blocks if an executable has changed.
     #[must_use]
     pub fn tools(&self) -> Tools {
         Tools { kustomize: self.programs.kustomize_version(), helm: self.programs.helm_version() }
     }
 
-    /// Whether nothing need be fetched for an input. Blocks.
+    /// Whether all remote charts of an input are cached. Blocks.
     #[must_use]
     pub fn is_here(&self, input: &RenderInput) -> bool {
         input.archives().iter().all(|(_, _, digest)| self.charts.keeps(digest))
     }
 
-    /// Fetches the remote charts of an input that are not cached. Blocks.
-    ///
-    /// # Errors
-    /// It cannot be fetched, or is not what was pinned.
+    /// Fetches the remote charts of an input that are not cached, and verifies their digests. Blocks.
     pub fn fetch(&self, input: &RenderInput) -> Result<(), String> {
         self.archives(input).map(drop)
     }
 
-    /// Renders one input; `read` gives the content of a file. Blocks while programs run; one under way is ended where
-    /// nobody wants it any more.
-    ///
-    /// # Errors
-    /// All that is wrong with it; its bundle is held.
+    /// Renders one input. `read` returns the content of a file. Blocks while programs run, and kills them when
+    /// `is_wanted` returns `false`.
     pub fn render(
         &self,
         input: &RenderInput,

@@ -1,5 +1,5 @@
-//! The hub's own reading of a working tree, for `drover lint` and `drover render`: what is said
-//! here is what the hub would say of a commit with these files.
+//! Evaluates a working tree with the hub's own code, so that `drover lint`, `drover render` and `drover plan` report
+//! what the hub would for a commit with these files.
 
 mod duplicate_owners;
 mod fetch_base;
@@ -34,84 +34,61 @@ use crate::renderer::Renderer;
 pub use source_role::{Role, RoleError, SOURCE};
 pub use tree::TreeError;
 
-/// What counts for a working tree: it lies on this machine.
+/// A working tree is local, so it may use charts on this machine.
 fn rules(renderer: &Renderer) -> Rules<'_> {
     Rules { kube_version: &renderer.kube_version, is_local: true }
 }
 
-/// A working tree as the hub would read it. Its clusters are those that it declares, or the root
-/// whose source it is, without the labels that tokens would add; and those that its role names beside.
+/// A working tree as the hub would read it. Its clusters are those declared in the root source, without the labels that
+/// join tokens would add, plus any that its role lists as joined.
 #[derive(Debug)]
 pub struct Offline {
     role: Role,
     catalog: Catalog,
     wanted: Wanted,
     clusters: Vec<ClusterFacts>,
-    /// By full name of the bundle and digest of the variant.
+    /// By the bundle's full name and the variant's digest.
     rendered: BTreeMap<String, BTreeMap<Digest, Rendered>>,
     goals: Goals,
     defects: BTreeSet<Defect>,
-    /// Whether every declaration could be read.
+    /// Whether all declarations were valid.
     is_whole: bool,
 }
 
-/// Why a bundle cannot be shown for a cluster.
+/// Why a bundle cannot be rendered for a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum OfflineError {
-    /// The tree cannot be read.
     #[error(transparent)]
     Tree(#[from] TreeError),
-    /// There is no such cluster or bundle here.
+    /// The cluster or bundle does not exist.
     #[error("{0}")]
     Unknown(String),
-    /// Something is wrong with the bundle.
     #[error("bundle {bundle} is held: {why}")]
-    Held {
-        /// Full name of the bundle.
-        bundle: String,
-        /// What is wrong.
-        why: String,
-        /// All that is wrong with it.
-        defects: Vec<Defect>,
-    },
-    /// No target of the bundle matches the cluster.
+    Held { bundle: String, why: String, defects: Vec<Defect> },
     #[error("bundle {bundle} has no target that matches cluster {cluster}")]
-    NotDeployed {
-        /// Full name of the bundle.
-        bundle: String,
-        /// Name of the cluster.
-        cluster: String,
-    },
-    /// A variable has no value that fits.
+    NotDeployed { bundle: String, cluster: String },
+    /// A variable is missing or has an invalid value.
     #[error(transparent)]
     Bind(#[from] BindError),
 }
 
 impl Offline {
-    /// Reads the tree below a folder, and all that follows from it. Nothing is written.
-    ///
-    /// # Errors
-    /// The folder cannot be read, or has more than `limits::TREE_PATHS_MAX` files.
+    /// Reads and renders the tree in a folder, without writing anything.
     pub fn load(path: &Path, role: &Role, renderer: &Renderer) -> Result<Self, TreeError> {
         let snapshot = Self::read(path, role, None, renderer)?;
-        let mut offline = Self::after(&snapshot, role, None, renderer);
-        offline.defects.extend(ignored::notes(path, &offline.catalog, &offline.wanted, &snapshot));
-        Ok(offline)
+        let mut worktree = Self::after(&snapshot, role, None, renderer);
+        worktree.defects.extend(ignored::notes(path, &worktree.catalog, &worktree.wanted, &snapshot));
+        Ok(worktree)
     }
 
-    /// The same with nothing rendered but one bundle, for whoever asks for no other.
-    ///
-    /// # Errors
-    /// Those of [`Offline::load`].
+    /// Like [`Self::load`], but renders only one bundle.
     pub fn load_one(path: &Path, role: &Role, bundle: &str, renderer: &Renderer) -> Result<Self, TreeError> {
         let snapshot = Self::read(path, role, None, renderer)?;
         Ok(Self::of(&snapshot, role, None, Some(&full_name(&role.source, bundle)), renderer))
     }
 
-    /// The same where a hub has read another state before: of what is defective now it keeps the last good form.
-    ///
-    /// # Errors
-    /// Those of [`Offline::load`].
+    /// Like [`Self::load`], but takes the last valid version of invalid declarations from `last`, as a running hub
+    /// would.
     pub fn load_after(
         path: &Path,
         role: &Role,
@@ -122,7 +99,7 @@ impl Offline {
         Ok(Self::after(&snapshot, role, last, renderer))
     }
 
-    /// The tree, with the content of all files that are asked for.
+    /// Reads the tree, with the content of every file that rendering needs.
     fn read(path: &Path, role: &Role, last: Option<&Catalog>, renderer: &Renderer) -> Result<Snapshot, TreeError> {
         let mut snapshot = tree::paths(path)?;
         let declarations: BTreeSet<String> =
@@ -137,8 +114,8 @@ impl Offline {
         }
     }
 
-    /// The files of which the content is needed and was not asked for yet. Once there are none,
-    /// [`Offline::after`] sees everything.
+    /// The files whose content is needed and has not been requested yet. Once there are none, the snapshot is ready for
+    /// [`Self::from_snapshot`].
     #[must_use]
     pub fn asks(snapshot: &Snapshot, role: &Role, last: Option<&Catalog>, renderer: &Renderer) -> BTreeSet<String> {
         let parsed = parse_within(snapshot, &role.source, role.may.as_ref(), last, &mut Cache::default());
@@ -151,8 +128,7 @@ impl Offline {
         files.filter(|path| !snapshot.asked.contains(*path)).cloned().collect()
     }
 
-    /// What follows from a snapshot of which all files were read that are asked for, where `last`
-    /// was the catalog before.
+    /// Evaluates a snapshot that has the content of all needed files. `last` is the previous catalog.
     #[must_use]
     pub fn after(snapshot: &Snapshot, role: &Role, last: Option<&Catalog>, renderer: &Renderer) -> Self {
         Self::of(snapshot, role, last, None, renderer)
@@ -168,7 +144,7 @@ impl Offline {
             .zip(role.clusters(&parsed.catalog))
             .map(|(number, (name, labels))| ClusterFacts { number, name, labels })
             .collect();
-        let mut offline = Self {
+        let mut worktree = Self {
             role: role.clone(),
             catalog: parsed.catalog,
             wanted,
@@ -178,15 +154,15 @@ impl Offline {
             defects,
             is_whole,
         };
-        offline.render_all(snapshot, only, renderer);
-        if offline.clusters.is_empty() {
-            let forbidden = forbidden(&offline.catalog, &offline.metas());
-            offline.defects.extend(forbidden);
+        worktree.render_all(snapshot, only, renderer);
+        if worktree.clusters.is_empty() {
+            let forbidden = forbidden(&worktree.catalog, &worktree.metas());
+            worktree.defects.extend(forbidden);
         }
-        offline
+        worktree
     }
 
-    /// Renders whatever the goals miss, or of one bundle alone, until they miss nothing of it.
+    /// Renders the missing inputs of all bundles, or of `only`, until none are left.
     fn render_all(&mut self, snapshot: &Snapshot, only: Option<&str>, renderer: &Renderer) {
         let mut renderings = Renderings { is_preview: true, ..Renderings::default() };
         let tools = renderer.tools();
@@ -195,8 +171,8 @@ impl Offline {
             let (catalog, wanted, clusters) = (&self.catalog, &self.wanted, &*self.clusters);
             let inputs = Inputs { catalog, common: &common, wanted, clusters, renderings: &renderings, tools: &tools };
             let goals = goals(inputs, &Guard::default());
-            let is_asked = |input: &&RenderInput| only.is_none_or(|only| input.bundle == only);
-            let missing: Vec<&RenderInput> = goals.missing.iter().filter(is_asked).collect();
+            let is_selected = |input: &&RenderInput| only.is_none_or(|only| input.bundle == only);
+            let missing: Vec<&RenderInput> = goals.missing.iter().filter(is_selected).collect();
             if missing.is_empty() {
                 self.defects.extend(goals.defects.iter().cloned());
                 self.goals = goals;
@@ -225,12 +201,12 @@ impl Offline {
         }
     }
 
-    /// What the clusters are given: by the root first.
+    /// The shared declarations, with those of the root source first.
     fn common(&self) -> Common<'_> {
         Common::of(self.role.root.as_deref().into_iter().chain([&self.catalog]))
     }
 
-    /// All that is wrong with the tree, and what is worth knowing, by file and line.
+    /// All defects and notes, sorted by file and line.
     #[must_use]
     pub fn lint(&self) -> Vec<Defect> {
         let mut found = self.defects.clone();
@@ -246,17 +222,17 @@ impl Offline {
                 && goal.pairs.is_empty()
                 && !self.clusters.is_empty()
             {
-                found.insert(note("spec.targets", "no declared cluster is matched by any target"));
+                found.insert(note("spec.targets", "no target of this bundle matches a declared cluster; check the selectors against the clusters' labels"));
             }
             if self.wanted.recipes.get(full).is_some_and(Recipe::is_without_files) {
-                found.insert(note("spec.include", "no file of the bundle's path is a manifest"));
+                found.insert(note("spec.include", "the bundle has no manifests; check its path, include and exclude"));
             }
             if self.rendered.contains_key(full) {
                 let used = self.used(full);
                 let cluster = |name: &str| used.iter().any(|one| one.starts_with(&format!("{name}.")));
                 for name in item.spec.variables.keys() {
                     if !(used.contains(&**name) || name == "cluster" && cluster(name)) {
-                        let message = format!("variable {name} is bound and no object uses it");
+                        let message = format!("variable {name} is listed but no object uses it");
                         found.insert(note(&format!("spec.variables.{name}"), &message));
                     }
                 }
@@ -267,7 +243,8 @@ impl Offline {
 
     fn crowded(&self, found: &mut BTreeSet<Defect>) {
         let max = limits::BUNDLES_PER_CLUSTER_MAX;
-        let message = format!("a cluster that it selects would run more than {max} bundles; select fewer clusters");
+        let message =
+            format!("a cluster that this bundle targets would run more than {max} bundles; target fewer clusters");
         for name in publish::crowded(&Fleet::new("lint"), &self.goals) {
             found.extend(
                 self.catalog.bundles.get(&name).map(|item| item.defect("spec.targets", &message).holding(&name)),
@@ -284,12 +261,12 @@ impl Offline {
         let used: BTreeSet<u32> = goals.flat_map(|(_, clusters)| clusters).collect();
         for cluster in self.clusters.iter().filter(|cluster| !used.contains(&cluster.number)) {
             if let Some(item) = self.catalog.clusters.get(&cluster.name) {
-                found.insert(item.defect("", "no bundle has a target that matches it").as_note());
+                found.insert(item.defect("", "no bundle targets this cluster").as_note());
             }
         }
     }
 
-    /// What is worth knowing of how changes will reach the clusters, by the policies that bundles name.
+    /// Notes on how each bundle's rollout policy applies to its clusters.
     fn paces(&self, found: &mut BTreeSet<Defect>) {
         let fleet = self.role.fleet(&self.catalog);
         let maintenance =
@@ -310,22 +287,18 @@ impl Offline {
             found.extend(
                 notes
                     .into_iter()
-                    .map(|(path, message)| policy.defect(&path, format!("for bundle {own}, {message}")).as_note()),
+                    .map(|(path, message)| policy.defect(&path, format!("bundle {own}: {message}")).as_note()),
             );
         }
     }
 
-    /// What can be told of all renderings, by full name of the bundle.
+    /// The metadata of all renderings, by the bundle's full name.
     fn metas(&self) -> BTreeMap<&str, Vec<&VariantMeta>> {
         let metas = self.rendered.iter();
         metas.map(|(full, all)| (full.as_str(), all.values().map(|one| &one.meta).collect())).collect()
     }
 
-    /// The objects that a cluster would get of a bundle, bound, in the order of the variant.
-    ///
-    /// # Errors
-    /// There is no such bundle or cluster, the bundle is not deployed there, or something is wrong
-    /// with it.
+    /// The objects that a cluster would get from a bundle, with variables substituted, in the variant's order.
     pub fn render(&self, bundle: &str, cluster: &str) -> Result<Vec<Json>, OfflineError> {
         let full = full_name(&self.role.source, bundle);
         let cluster = self.cluster(cluster)?;
@@ -337,7 +310,6 @@ impl Offline {
         self.bound(&full, content)
     }
 
-    /// The objects of what a cluster should run of a bundle, bound.
     fn bound(&self, full: &str, content: &PairContent) -> Result<Vec<Json>, OfflineError> {
         let unknown = || OfflineError::Unknown(format!("bundle {full} is not rendered"));
         let rendered = self.rendered(full, &content.variant).ok_or_else(unknown)?;
@@ -354,11 +326,7 @@ impl Offline {
         Ok(objects)
     }
 
-    /// Where the value of each variable of a bundle comes from in a cluster; `None` for a name
-    /// that nothing gives a value.
-    ///
-    /// # Errors
-    /// There is no such bundle or cluster.
+    /// The value and origin of each of a bundle's variables in a cluster; `None` for one without a value.
     pub fn variables(&self, bundle: &str, cluster: &str) -> Result<BTreeMap<String, Option<Resolved>>, OfflineError> {
         let full = full_name(&self.role.source, bundle);
         let cluster = self.cluster(cluster)?;
@@ -375,44 +343,41 @@ impl Offline {
         Ok(names.into_iter().map(|name| (name.to_owned(), layers.resolve(name, cluster))).collect())
     }
 
-    /// Whether every declaration could be read, so that what none names is named by none.
+    /// Whether all declarations were valid, so that anything missing from the catalog is really undeclared.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.is_whole
     }
 
-    /// The catalog.
     #[must_use]
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
-    /// The goals of the declared clusters.
     #[must_use]
     pub fn goals(&self) -> &Goals {
         &self.goals
     }
 
-    /// The declared clusters, by number.
     #[must_use]
     pub fn clusters(&self) -> &[ClusterFacts] {
         &self.clusters
     }
 
-    /// What a bundle, by full name, is rendered from; `None` where that cannot be told.
+    /// A bundle's recipe, by its full name; `None` if the bundle is held or unknown.
     #[must_use]
     pub fn recipe(&self, bundle: &str) -> Option<&Recipe> {
         self.wanted.recipes.get(bundle)
     }
 
-    /// One of the variants of a bundle, by its full name.
+    /// A variant of a bundle, by the bundle's full name.
     #[must_use]
     pub fn rendered(&self, bundle: &str, variant: &Digest) -> Option<&Rendered> {
         let checked = self.goals.bundles.get(bundle).and_then(|goal| goal.checked.get(variant));
         self.rendered.get(bundle)?.get(checked.map_or(variant, |checked| &checked.rendered))
     }
 
-    /// The variables that a bundle uses, in its renderings and before them.
+    /// The variables that a bundle uses, whether bound early or late.
     fn used(&self, full: &str) -> BTreeSet<&str> {
         let late = self.rendered.get(full).into_iter().flat_map(BTreeMap::values);
         let early = self.wanted.recipes.get(full).into_iter().flat_map(Recipe::early_names);
@@ -428,8 +393,8 @@ impl Offline {
 
     fn check_good(&self, full: &str) -> Result<(), OfflineError> {
         if let Some(why) = self.goals.held.get(full) {
-            let of_it = |defect: &&Defect| defect.bundle.as_deref() == Some(full);
-            let defects = self.defects.iter().filter(of_it).cloned().collect();
+            let is_own = |defect: &&Defect| defect.bundle.as_deref() == Some(full);
+            let defects = self.defects.iter().filter(is_own).cloned().collect();
             return Err(OfflineError::Held { bundle: full.into(), why: why.clone(), defects });
         }
         if self.wanted.recipes.contains_key(full) { Ok(()) } else { Err(self.no_bundle(full)) }

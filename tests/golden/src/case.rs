@@ -1,4 +1,4 @@
-//! Reading a case.
+//! Parses a golden case. The crate's documentation describes the format.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,61 +6,54 @@ use anyhow::{Context, bail, ensure};
 use hub_core::source::tree::{File, GIT_MODULES, Mode, Modules, Snapshot};
 use proto_model::{Digest, Health, Sync};
 
-/// Commits, one after another.
+/// A sequence of commits.
 #[derive(Clone, Debug, Default)]
 pub struct Case {
-    /// In their order.
     pub commits: Vec<Commit>,
-    /// Whether a fleet follows them.
+    /// Whether a simulated fleet applies the commits.
     pub has_fleet: bool,
-    /// Whether clusters follow wave by wave, as policies say, and time goes by.
+    /// Whether rollout policies apply and simulated time passes.
     pub is_paced: bool,
-    /// Whether each is shown as what it would change of the one before.
+    /// Whether each commit is printed as a plan against the previous one.
     pub has_plans: bool,
 }
 
-/// The files of one commit.
 #[derive(Clone, Debug, Default)]
 pub struct Commit {
-    /// What it is about.
     pub words: String,
-    /// Its files.
     pub snapshot: Snapshot,
-    /// Clusters whose spokes are not connected.
+    /// Clusters whose spokes are disconnected.
     pub silent: BTreeSet<String>,
-    /// What spokes say instead of that all is well, by cluster and bundle.
+    /// Reports to send instead of Applied and Healthy, by cluster and bundle.
     pub said: BTreeMap<(String, String), Word>,
-    /// Bundles of which an operator lets go what the guard holds, once everything else has happened.
+    /// Bundles whose held deletions an operator approves after the fleet has settled.
     pub approved: Vec<String>,
-    /// What happens after it, one thing after another.
+    /// The steps to run after the commit.
     pub steps: Vec<String>,
 }
 
-/// What a spoke says of a bundle.
+/// The status that a spoke reports for a bundle.
 #[derive(Clone, Debug)]
 pub struct Word {
-    /// Sync.
     pub sync: Sync,
-    /// Health.
     pub health: Health,
-    /// What is wrong.
     pub message: String,
 }
 
 impl Word {
-    /// Of `CLUSTER BUNDLE SYNC HEALTH MESSAGE`.
+    /// Parses `CLUSTER BUNDLE SYNC HEALTH MESSAGE`.
     pub(crate) fn parse(text: &str) -> Option<((String, String), Self)> {
         let mut words = text.splitn(5, ' ');
         let mut next = || words.next();
         let key = (next()?.to_owned(), next()?.to_owned());
         let (sync, health) = (next()?, next()?);
-        let sync = *Sync::ALL.iter().find(|one| one.to_string() == sync)?;
-        let health = *Health::ALL.iter().find(|one| one.to_string() == health)?;
+        let sync = *Sync::ALL.iter().find(|value| value.to_string() == sync)?;
+        let health = *Health::ALL.iter().find(|value| value.to_string() == health)?;
         Some((key, Self { sync, health, message: next()?.to_owned() }))
     }
 }
 
-/// What the lines after a section are.
+/// A section whose content is still being read.
 enum Open {
     File(Mode, String, String),
     Steps(String),
@@ -75,10 +68,6 @@ impl Open {
 }
 
 impl Case {
-    /// Reads a case.
-    ///
-    /// # Errors
-    /// A section that is not known, or stands where it may not.
     pub fn parse(text: &str) -> anyhow::Result<Self> {
         let mut case = Self::default();
         let mut open: Option<Open> = None;
@@ -91,57 +80,57 @@ impl Case {
                 continue;
             };
             case.close(&mut open)?;
-            let (word, rest) = section.split_once(' ').unwrap_or((section, ""));
-            open = case.begin(word, rest).with_context(|| format!("line {number}"))?;
+            let (keyword, rest) = section.split_once(' ').unwrap_or((section, ""));
+            open = case.begin(keyword, rest).with_context(|| format!("line {number}"))?;
         }
         case.close(&mut open)?;
         Ok(case)
     }
 
-    /// Takes a section; what it returns takes the lines after it.
-    fn begin(&mut self, word: &str, rest: &str) -> anyhow::Result<Option<Open>> {
-        let mode = match word {
+    /// Starts a section. Returns it if the following lines are its content.
+    fn begin(&mut self, keyword: &str, rest: &str) -> anyhow::Result<Option<Open>> {
+        let mode = match keyword {
             "file" => Mode::Regular,
             "link" => Mode::Symlink,
             "submodule" => Mode::Submodule,
             "unnamed" => Mode::Unnamed,
             "then" => return Ok(Some(Open::Steps(String::new()))),
             _ => {
-                self.note(word, rest)?;
+                self.note(keyword, rest)?;
                 return Ok(None);
             }
         };
         Ok(Some(Open::File(mode, rest.to_owned(), String::new())))
     }
 
-    /// Takes a section that is one line.
-    fn note(&mut self, word: &str, rest: &str) -> anyhow::Result<()> {
-        match word {
+    /// Handles a section without content.
+    fn note(&mut self, keyword: &str, rest: &str) -> anyhow::Result<()> {
+        match keyword {
             "commit" => self.commit(rest),
             "remove" => {
                 self.last()?.snapshot.files.remove(rest).with_context(|| format!("no file {rest}"))?;
             }
             "fleet" => self.has_fleet = true,
-            "paced" => (self.has_fleet, self.is_paced) = (true, true),
+            "rollouts" => (self.has_fleet, self.is_paced) = (true, true),
             "plan" => self.has_plans = true,
             "silent" => {
                 self.last()?.silent.insert(rest.into());
             }
-            "back" => ensure!(self.last()?.silent.remove(rest), "{rest} is not silent"),
-            "says" => {
-                let (key, word) = Word::parse(rest).context("not what spokes say")?;
-                self.last()?.said.insert(key, word);
+            "reconnect" => ensure!(self.last()?.silent.remove(rest), "{rest} is not silent"),
+            "reports" => {
+                let (key, keyword) = Word::parse(rest).context("expected CLUSTER BUNDLE SYNC HEALTH MESSAGE")?;
+                self.last()?.said.insert(key, keyword);
             }
             "approve" => self.last()?.approved.push(rest.into()),
-            _ => bail!("unknown section {word:?}"),
+            _ => bail!("unknown section {keyword:?}"),
         }
         Ok(())
     }
 
-    /// Begins a commit, with the files of the one before.
-    fn commit(&mut self, words: &str) {
+    /// Starts a commit with the files of the previous one.
+    fn commit(&mut self, text: &str) {
         let mut commit = self.commits.last().cloned().unwrap_or_default();
-        commit.words = words.into();
+        commit.words = text.into();
         commit.approved.clear();
         commit.steps.clear();
         if self.is_paced {

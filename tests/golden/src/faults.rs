@@ -1,4 +1,4 @@
-//! What befalls clusters and the hub itself, as steps of a case.
+//! The steps of a case that inject faults into clusters or the hub.
 
 use anyhow::Context;
 use hub_core::leader::proposals::Waiting;
@@ -8,19 +8,16 @@ use hub_core::state::command::{Command, Deed, Quarantine, Recounted};
 use crate::fleet::Follower;
 
 impl Follower {
-    /// Lets something happen that a step names. Whether it is such a step.
-    ///
-    /// # Errors
-    /// It speaks of what is not there.
-    pub(crate) fn befall(&mut self, word: &str, rest: &str) -> anyhow::Result<bool> {
-        match word {
+    /// Runs a fault step. Returns `false` if the keyword is not one.
+    pub(crate) fn befall(&mut self, keyword: &str, rest: &str) -> anyhow::Result<bool> {
+        match keyword {
             "impaired" => self.desk.is_impaired = true,
-            "sound" => self.desk.is_impaired = false,
+            "unimpaired" => self.desk.is_impaired = false,
             "clocks" => self.clocks_differ = rest == "differ",
             "leaderless" => {
-                let span = Span::parse(rest).context("no span")?;
-                self.passed_millis += span.secs * 1_000;
-                // Whoever leads next has a clock of its own, and remembers nothing.
+                let duration = Span::parse(rest).context("expected a duration")?;
+                self.passed_millis += duration.secs * 1_000;
+                // The next leader has its own clock and no in-memory state.
                 self.led_since_millis = self.passed_millis;
                 self.waiting = Waiting::new();
             }
@@ -28,31 +25,31 @@ impl Follower {
                 self.fleet = self.fleet.clone().recovered(self.now());
                 self.waiting = Waiting::new();
             }
-            "goes-on" => self.operate(Deed::ResumeHub)?,
-            "tells" => self.tell(rest)?,
-            "twin" => self.waiting.push(Command::Quarantine {
+            "resume-hub" => self.operate(Deed::ResumeHub)?,
+            "resync" => self.tell(rest)?,
+            "duplicate" => self.waiting.push(Command::Quarantine {
                 cluster: rest.into(),
                 reason: Quarantine::DuplicateIdentity,
                 incarnation: 0,
             }),
             "revoke" => self.operate(Deed::RevokeCluster(rest.into()))?,
-            "refuses" => {
+            "rejects" => {
                 let (cluster, why) = rest.split_once(' ').context("no reason")?;
                 self.desk.refused.insert(cluster.into(), why.into());
             }
             "suspend" => {
-                let mut words: Vec<&str> = rest.split(' ').collect();
-                let span = words.pop().and_then(Span::parse).context("no span")?;
-                let [cluster, bundle @ ..] = words.as_slice() else { anyhow::bail!("no cluster") };
+                let mut arguments: Vec<&str> = rest.split(' ').collect();
+                let duration = arguments.pop().and_then(Span::parse).context("expected a duration")?;
+                let [cluster, bundle @ ..] = arguments.as_slice() else { anyhow::bail!("no cluster") };
                 let bundle = bundle.first().map(|name| (*name).to_owned());
-                self.operate(Deed::Suspend { cluster: (*cluster).into(), bundle, span_millis: span.secs * 1_000 })?;
+                self.operate(Deed::Suspend { cluster: (*cluster).into(), bundle, span_millis: duration.secs * 1_000 })?;
             }
             _ => return Ok(false),
         }
         Ok(true)
     }
 
-    /// A cluster says after a recovery that it holds what the hub thinks.
+    /// After a recovery, a cluster reports that it has exactly what the hub expects.
     fn tell(&mut self, cluster: &str) -> anyhow::Result<()> {
         let known = self.fleet.clusters.get(cluster).with_context(|| format!("no cluster {cluster}"))?;
         self.waiting.push(Command::Recount(Recounted {

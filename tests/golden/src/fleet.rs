@@ -1,5 +1,5 @@
-//! A fleet that follows the commits of a case: the hub's planner and guard, and spokes that do what they are told
-//! unless the case says otherwise. What people would see of it comes out as text.
+//! A simulated fleet that applies the commits of a case and prints its status. It uses the hub's real planner and
+//! guard. Spokes report success unless the case scripts another report.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -22,43 +22,42 @@ use proto_model::{Digest, Health, ObjectProblem, Report, Sync};
 use crate::case::{Commit, Word};
 use crate::print;
 
-/// When everything begins, milliseconds since 1970.
+/// The start of simulated time, in Unix milliseconds.
 pub(crate) const NOW: u64 = 1_700_000_000_000;
 
-/// A hub without a disk, and its spokes.
+/// An in-memory hub and its spokes.
 pub(crate) struct Follower {
     pub(crate) fleet: Fleet,
     pub(crate) waiting: Waiting,
     pub(crate) desk: Desk,
-    /// Whether clusters follow as policies say.
+    /// Whether rollout policies apply.
     pub(crate) is_paced: bool,
-    /// What went by since the beginning, in milliseconds.
+    /// Simulated time since the start.
     pub(crate) passed_millis: u64,
-    /// When the present leader began, likewise.
+    /// The value of `passed_millis` when the current leader took over.
     pub(crate) led_since_millis: u64,
-    /// Whether the clocks of the hub's replicas differ, so that nobody knows the time.
+    /// Whether the replicas' clocks disagree, so that the wall time is unknown.
     pub(crate) clocks_differ: bool,
     pub(crate) maintenance: Arc<Maintenance>,
-    /// What people saw last.
+    /// The status lines after the previous step.
     pub(crate) shown: Vec<String>,
     acts: u64,
 }
 
-/// What a spoke says of a pair; `None`: of whatever it runs.
+/// A scripted report and the pair that it applies to; `None` for any pair.
 pub(crate) type Said = (Option<Pair>, Word);
 
-/// What a replica remembers beside Fleet.
+/// A replica's unreplicated state.
 #[derive(Default)]
 pub(crate) struct Desk {
     shelf: Shelf,
     pub(crate) silent: BTreeSet<String>,
-    /// Clusters whose spokes refuse what they are sent, and why.
+    /// Clusters whose spokes reject updates, with the reason.
     pub(crate) refused: BTreeMap<String, String>,
-    /// Whether silence may be the hub's own fault.
+    /// Whether the hub itself may be the cause of disconnections.
     pub(crate) is_impaired: bool,
-    /// What spokes say instead of that all is well, by cluster and bundle, of what they run or of anything.
+    /// Scripted reports, by cluster and bundle.
     pub(crate) said: BTreeMap<(String, String), Vec<Said>>,
-    /// What the leader sees beside the log.
     pub(crate) around: Around,
     reports: BTreeMap<(String, String), Arc<Report>>,
     defects: BTreeMap<Digest, BTreeMap<String, Defect>>,
@@ -100,16 +99,16 @@ impl Memory for Desk {
 }
 
 impl Follower {
-    pub(crate) fn new(is_paced: bool) -> Self {
-        let mut waiting = Waiting::new();
-        waiting.push(Command::Source {
+    pub(crate) fn new(has_rollouts: bool) -> Self {
+        let mut proposals = Waiting::new();
+        proposals.push(Command::Source {
             source: SOURCE.into(),
             url: "/repository".into(),
             reference: "main".into(),
             path: String::new(),
             verified: false,
         });
-        waiting.push(Command::Token(Token {
+        proposals.push(Command::Token(Token {
             id: "token".into(),
             secret: Digest::default(),
             names: vec!["*".into()],
@@ -119,9 +118,9 @@ impl Follower {
         }));
         Self {
             fleet: Fleet::new("h"),
-            waiting,
+            waiting: proposals,
             desk: Desk::default(),
-            is_paced,
+            is_paced: has_rollouts,
             passed_millis: 0,
             led_since_millis: 0,
             clocks_differ: false,
@@ -131,15 +130,13 @@ impl Follower {
         }
     }
 
-    /// Takes a commit, lets everything happen that follows, and appends what there is to see.
-    ///
-    /// # Errors
-    /// The hub would have made a wrong move, or the case speaks of what is not there.
+    /// Publishes a commit, runs the fleet until it settles, and appends its status. Fails if the planner makes an
+    /// invalid move.
     pub(crate) fn follow(&mut self, id: &str, commit: &Commit, tree: &Offline, out: &mut String) -> anyhow::Result<()> {
         if !self.is_paced {
             self.desk.silent.clone_from(&commit.silent);
-            let said = commit.said.iter().map(|(key, word)| (key.clone(), vec![(None, word.clone())]));
-            self.desk.said = said.collect();
+            let scripted = commit.said.iter().map(|(key, status)| (key.clone(), vec![(None, status.clone())]));
+            self.desk.said = scripted.collect();
         }
         let clusters = &tree.catalog().clusters;
         let declared = clusters.iter().map(|(name, item)| (name.clone(), item.labels.clone())).collect();
@@ -168,7 +165,7 @@ impl Follower {
             self.approve(bundle)?;
             self.settle()?;
         }
-        // Writing to a text has no way to fail.
+        // Writing to a `String` cannot fail.
         let _ = print::defects(tree, out);
         if self.is_paced {
             return self.steps(&commit.steps, out);
@@ -177,25 +174,25 @@ impl Follower {
         Ok(())
     }
 
-    /// What the commit asks for, with the numbers that Fleet gave the clusters.
+    /// The commit's desired state, with the Fleet's cluster numbers.
     fn head(&mut self, commit: &str, tree: &Offline) -> anyhow::Result<publish::Head> {
         let mut bundles = BTreeMap::new();
         for (name, goal) in &tree.goals().bundles {
-            // What names no policy moves at once, so that a case shows what it is about.
+            // Unless the case is about rollouts, a bundle without a policy updates all clusters at once.
             let policy = Some(&goal.policy).filter(|policy| self.is_paced || !policy.has_built_in_waves()).cloned();
             let (path, guard) = (goal.path.clone(), goal.guard.clone());
-            let mut wanted = publish::Wanted { path, guard, policy, goal: Vec::new() };
+            let mut desired = publish::Wanted { path, guard, policy, goal: Vec::new() };
             for (content, numbers) in &goal.pairs {
                 let rendered = tree.rendered(name, &content.variant);
                 let meta = rendered.with_context(|| format!("{name} is not rendered"))?.meta.clone();
                 self.desk.shelf.add_variant(content.variant, meta);
                 let pair = Pair { variant: content.variant, variables: content.variables.digest() };
                 self.desk.shelf.add_variables(pair.variables, Arc::new(content.variables.clone()));
-                let there = tree.clusters().iter().filter(|one| numbers.contains(one.number));
-                let known = there.filter_map(|one| self.fleet.clusters.get(&one.name));
-                wanted.goal.push((pair, known.map(|known| known.number).collect()));
+                let members = tree.clusters().iter().filter(|cluster| numbers.contains(cluster.number));
+                let known = members.filter_map(|cluster| self.fleet.clusters.get(&cluster.name));
+                desired.goal.push((pair, known.map(|known| known.number).collect()));
             }
-            bundles.insert(name.clone(), wanted);
+            bundles.insert(name.clone(), desired);
         }
         let defects = Digest::of(commit.as_bytes());
         let held: BTreeMap<String, Defect> = tree
@@ -206,8 +203,8 @@ impl Follower {
             .collect();
         let names = held.keys().chain(tree.goals().awaited.keys()).cloned().collect();
         self.desk.defects.insert(defects, held);
-        let numbered = |one: &ClusterFacts| {
-            Some(ClusterFacts { number: self.fleet.clusters.get(&one.name)?.number, ..one.clone() })
+        let numbered = |cluster: &ClusterFacts| {
+            Some(ClusterFacts { number: self.fleet.clusters.get(&cluster.name)?.number, ..cluster.clone() })
         };
         let clusters: Vec<_> = tree.clusters().iter().filter_map(numbered).collect();
         Ok(publish::Head {
@@ -221,17 +218,17 @@ impl Follower {
         })
     }
 
-    /// Everything that waits goes into the log.
+    /// Applies all pending proposals.
     fn run(&mut self) -> anyhow::Result<()> {
         self.look_around();
         while let Some(next) = self.waiting.next(&self.fleet, &self.desk, &Guard::default(), self.now()) {
-            ensure!(next.complaints.is_empty(), "wrong moves: {:?}", next.complaints);
+            ensure!(next.complaints.is_empty(), "invalid moves: {:?}", next.complaints);
             self.fleet.apply(&next.entry)?;
         }
         Ok(())
     }
 
-    /// The same, and spokes do and say what they are to, until nobody has news.
+    /// Alternates between applying proposals and collecting reports until nothing changes.
     pub(crate) fn settle(&mut self) -> anyhow::Result<()> {
         loop {
             self.run()?;
@@ -259,9 +256,10 @@ impl Follower {
                     continue;
                 }
                 let key = (cluster.clone(), name.clone());
-                let said = self.desk.said.get(&key).filter(|_| assigned.is_some());
-                let said = said.and_then(|said| said.iter().rev().find(|(on, _)| on.is_none() || *on == assigned));
-                let report = report(name, known.generation, assigned, said.map(|(_, word)| word));
+                let scripted = self.desk.said.get(&key).filter(|_| assigned.is_some());
+                let scripted = scripted
+                    .and_then(|scripted| scripted.iter().rev().find(|(pair, _)| pair.is_none() || *pair == assigned));
+                let report = report(name, known.generation, assigned, scripted.map(|(_, status)| status));
                 self.desk.reports.insert(key, Arc::new(report.clone()));
                 self.waiting.report(cluster.clone(), known.session_id(), report);
             }
@@ -274,11 +272,14 @@ impl Follower {
         self.operate(Deed::ApproveDeletions { bundle: bundle.into(), shown })
     }
 
-    /// An operator's word goes into the log with the next entry.
-    pub(crate) fn operate(&mut self, deed: Deed) -> anyhow::Result<()> {
+    /// Queues an operator's action for the next log entry.
+    pub(crate) fn operate(&mut self, action: Deed) -> anyhow::Result<()> {
         self.acts += 1;
         let request = format!("request-{}", self.acts);
-        ensure!(self.waiting.operate(Act { request, who: "ann".into(), why: "meant".into(), deed }), "no room");
+        ensure!(
+            self.waiting.operate(Act { request, who: "ann".into(), why: "meant".into(), deed: action }),
+            "the proposal queue is full"
+        );
         Ok(())
     }
 
@@ -304,21 +305,21 @@ fn print_bundle(bundle: &BundleView, out: &mut String) -> std::fmt::Result {
     let Some(hold) = &bundle.hold else { return Ok(()) };
     writeln!(out, "    held ({}): {}", hold.kind.as_str(), hold.message)?;
     for object in &hold.objects {
-        writeln!(out, "    would go: {object}")?;
+        writeln!(out, "    would delete: {object}")?;
     }
     Ok(())
 }
 
-fn report(bundle: &str, generation: u64, assigned: Option<Pair>, said: Option<&Word>) -> Report {
-    let (sync, health) = match (assigned, said) {
+fn report(bundle: &str, generation: u64, assigned: Option<Pair>, scripted: Option<&Word>) -> Report {
+    let (sync, health) = match (assigned, scripted) {
         (None, _) => (Sync::Removing, Health::Unknown),
         (Some(_), None) => (Sync::Applied, Health::Healthy),
-        (Some(_), Some(word)) => (word.sync, word.health),
+        (Some(_), Some(status)) => (status.sync, status.health),
     };
-    let problem = |word: &Word| ObjectProblem {
+    let problem = |status: &Word| ObjectProblem {
         object: None,
-        is_final: word.sync == Sync::Failed,
-        message: word.message.clone(),
+        is_final: status.sync == Sync::Failed,
+        message: status.message.clone(),
     };
     Report {
         bundle: bundle.into(),
@@ -331,7 +332,7 @@ fn report(bundle: &str, generation: u64, assigned: Option<Pair>, said: Option<&W
         suspended: false,
         installed: assigned.is_some(),
         objects: u64::from(assigned.is_some()),
-        problems: said.map(problem).into_iter().collect(),
+        problems: scripted.map(problem).into_iter().collect(),
         problems_more: 0,
         since_unix_millis: NOW,
     }

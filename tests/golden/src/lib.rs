@@ -1,39 +1,46 @@
-//! Text in, text out: what a source declares, and what the hub makes of it.
+//! Golden tests: each case describes commits as text, and the output shows what the hub does with them.
 //!
-//! A case is a text of sections, each begun by a line `=== …`:
+//! A case consists of sections that start with a line `=== …`:
 //!
-//! - `=== commit WORDS` begins a commit, which keeps the files of the one before;
-//! - `=== file PATH` gives a file, `=== link PATH` a symbolic link, `=== submodule PATH` a submodule,
-//!   `=== unnamed PATH` something with a name that is none;
-//! - `=== remove PATH` takes a file away.
+//! - `=== commit TITLE` starts a commit, which keeps the files of the previous one;
+//! - `=== file PATH` adds a file, `=== link PATH` a symbolic link, `=== submodule PATH` a submodule, and `=== unnamed
+//!   PATH` an entry with an invalid name;
+//! - `=== remove PATH` removes a file.
 //!
-//! With `=== fleet` a fleet follows the commits, which it calls c1, c2 and so on, and what people would see of it is printed in place of what the
-//! commit asks for. Then there are
+//! With `=== plan`, each commit is printed as `drover plan` would show it.
 //!
-//! - `=== silent CLUSTER`: its spoke is not connected, until `=== back CLUSTER`;
-//! - `=== says CLUSTER BUNDLE SYNC HEALTH MESSAGE`: what its spoke reports instead of that all is well;
-//! - `=== approve BUNDLE`: an operator lets go what the guard holds of it, once all else has happened.
+//! With `=== fleet`, a simulated fleet applies the commits (named c1, c2 and so on), and its status is printed instead
+//! of the goals. These sections are then available:
 //!
-//! With `=== paced` they follow as their rollout policies say, the built-in one included. `=== says` is then about what the commit brings, and
-//! the lines after `=== then` happen one after another, each followed by what it changed of what people see:
+//! - `=== silent CLUSTER`: the spoke is disconnected until `=== reconnect CLUSTER`;
+//! - `=== reports CLUSTER BUNDLE SYNC HEALTH MESSAGE`: the spoke reports this instead of success;
+//! - `=== approve BUNDLE`: an operator approves the held deletions after the fleet has settled.
 //!
-//! - `10m`: so much time goes by;
-//! - `silent CLUSTER`, `back CLUSTER`, `says CLUSTER BUNDLE SYNC HEALTH MESSAGE`, `well CLUSTER BUNDLE`: spokes;
-//! - `twin CLUSTER`, `revoke CLUSTER`, `refuses CLUSTER WHY`, `suspend CLUSTER [BUNDLE] SPAN`: what becomes of clusters;
-//! - `impaired`, `sound`: whether the hub cannot tell silence from its own trouble;
-//! - `clocks differ`, `clocks agree`: those of its replicas; `leaderless SPAN`: nobody leads for so long, and then another replica does;
-//! - `recovered`: the hub comes back from an older state; `tells CLUSTER`: what that holds; `goes-on`: an operator lets the hub decide again;
-//! - `approve BUNDLE`, `pause BUNDLE`, `resume`, `retry BUNDLE [CLUSTER]`, `skip BUNDLE CLUSTER`, `abort`, `supersede`, `expedite`,
-//!   `rollback BUNDLE COMMIT`, `unpin`, `deletions BUNDLE`: an operator.
+//! With `=== rollouts`, the fleet also follows rollout policies, including the built-in one. `=== reports` then applies
+//! only to the content of its commit. Each line after `=== then` is a step, and the output shows the status lines that
+//! it changes:
 //!
-//! What stands before the first section is for people. The clusters are those that the case
-//! declares. The output is the same text for the same case on every machine.
+//! - `10m`: time passes;
+//! - `silent CLUSTER`, `reconnect CLUSTER`, `reports CLUSTER BUNDLE SYNC HEALTH MESSAGE`, `healthy CLUSTER BUNDLE`: a
+//!   spoke's connection or report changes;
+//! - `duplicate CLUSTER`, `revoke CLUSTER`, `rejects CLUSTER REASON`, `suspend CLUSTER [BUNDLE] DURATION`: a cluster is
+//!   quarantined, is revoked, rejects updates or is suspended;
+//! - `impaired`, `unimpaired`: the hub itself may or may not be the cause of disconnections;
+//! - `clocks differ`, `clocks agree`: the replicas' clocks diverge or converge;
+//! - `leaderless DURATION`: there is no leader for that long, and then another replica takes over;
+//! - `recovered`: the hub is restored from an older state; `resync CLUSTER`: a cluster reports what it has;
+//!   `resume-hub`: an operator lets the hub plan again;
+//! - `approve BUNDLE`, `pause BUNDLE`, `resume`, `retry BUNDLE [CLUSTER]`, `skip BUNDLE CLUSTER`, `abort`, `supersede`,
+//!   `expedite`, `rollback BUNDLE COMMIT`, `unpin`, `deletions BUNDLE`: operator commands;
+//! - `history BUNDLE`: prints the past rollouts.
+//!
+//! Text before the first section is a comment. The output is the same on every machine.
 
 mod case;
+mod faults;
 mod fleet;
 mod print;
 mod steps;
-mod faults;
 
 pub use case::{Case, Commit, Word};
 pub use print::print;
@@ -44,22 +51,18 @@ use hub_core::source::catalog::Catalog;
 use hub_render::worktree::{Offline, Role};
 use hub_render::{Options, Programs, Renderer};
 
-/// What the hub makes of a case: each commit in turn, after the last good catalog of the one
-/// before.
-///
-/// # Errors
-/// The case is not written as it should be.
+/// Runs a case and returns its output. Each commit is parsed with the previous commit's catalog.
 pub fn run(text: &str) -> anyhow::Result<String> {
     let mut out = String::new();
     let mut last: Option<Catalog> = None;
     let case = Case::parse(text)?;
     let mut before: Option<Offline> = None;
-    let mut follower = case.has_fleet.then(|| fleet::Follower::new(case.is_paced));
+    let mut simulation = case.has_fleet.then(|| fleet::Follower::new(case.is_paced));
     for (number, commit) in (1_u32..).zip(case.commits) {
         let tree = Offline::after(&commit.snapshot, &Role::default(), last.as_ref(), &renderer());
         out.push_str(&format!("## commit {}\n", commit.words));
-        match &mut follower {
-            Some(follower) => follower.follow(&format!("c{number}"), &commit, &tree, &mut out)?,
+        match &mut simulation {
+            Some(simulation) => simulation.follow(&format!("c{number}"), &commit, &tree, &mut out)?,
             None if case.has_plans => {
                 if let Some(before) = &before {
                     print::plan(before, &tree, &mut out);
@@ -67,15 +70,15 @@ pub fn run(text: &str) -> anyhow::Result<String> {
             }
             None => print(&tree, &mut out),
         }
-        // What is stored must read back as what it was, so the way through bytes is taken here.
+        // The catalog is stored, so check that it survives serialization.
         last = Some(Catalog::decode(&tree.catalog().encode())?);
-        anyhow::ensure!(last.as_ref() == Some(tree.catalog()), "a catalog changed on its way through bytes");
+        anyhow::ensure!(last.as_ref() == Some(tree.catalog()), "the catalog changed during serialization");
         before = Some(tree);
     }
     Ok(out)
 }
 
-/// A renderer without programs, so that a case gives the same text whatever is installed.
+/// A renderer without Helm or Kustomize, so that the output does not depend on what is installed.
 pub(crate) fn renderer() -> Renderer {
     let (helm, kustomize) = (Some("no-helm".into()), Some("no-kustomize".into()));
     let programs = Programs::new(Options { helm, kustomize, ..Options::default() });

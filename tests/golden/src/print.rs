@@ -1,4 +1,4 @@
-//! What the hub makes of one commit, as text.
+//! Prints the defects, goals and rendered objects of one commit.
 
 use std::fmt::Write;
 
@@ -8,13 +8,11 @@ use hub_core::source::catalog::{Allowance, Guard};
 use hub_render::worktree::Offline;
 use proto_model::{Value, Variables};
 
-/// Appends what the hub makes of one commit.
 pub fn print(tree: &Offline, out: &mut String) {
-    // Writing to a text has no way to fail.
+    // Writing to a `String` cannot fail.
     let _ = write(tree, out);
 }
 
-/// Appends what is wrong with one commit.
 pub(crate) fn defects(tree: &Offline, out: &mut String) -> std::fmt::Result {
     for defect in tree.lint() {
         write!(out, "{defect}")?;
@@ -26,7 +24,7 @@ pub(crate) fn defects(tree: &Offline, out: &mut String) -> std::fmt::Result {
     Ok(())
 }
 
-/// Writes what people read of a plan.
+/// Appends the text output of `drover plan`.
 pub(crate) fn plan(before: &Offline, after: &Offline, out: &mut String) {
     let plan = hub_cli::checkout::plan::document(hub_render::worktree::plan::plan(before, after), String::new(), None);
     let look = Look { width: None, has_colour: false, is_wide: false, now_unix_millis: 0 };
@@ -55,7 +53,7 @@ fn bundle(full: &str, tree: &Offline, out: &mut String) -> std::fmt::Result {
         return writeln!(out, "bundle {full} has no recipe");
     };
     writeln!(out, "bundle {full} path={:?} guard={}", goal.path, guard(&goal.guard))?;
-    // Plain maps always write.
+    // Serializing plain maps cannot fail.
     let settings = serde_json::to_string(&recipe.settings).unwrap_or_default();
     writeln!(out, "  settings {settings}")?;
     for check in goal.checked.values().flat_map(|checked| &checked.variant.settings.health) {
@@ -74,7 +72,7 @@ fn bundle(full: &str, tree: &Offline, out: &mut String) -> std::fmt::Result {
         writeln!(out, "  in {} with {}", names.join(", "), variables(&content.variables))?;
         match tree.rendered(full, &content.variant).map_or(0, |rendered| rendered.variant.settings.apply_rules) {
             0 => {}
-            rules => writeln!(out, "    for spokes that know apply rules {rules}")?,
+            rules => writeln!(out, "    requires apply rules {rules}")?,
         }
         let Some(first) = names.first() else { continue };
         match tree.render(full, first) {
@@ -90,17 +88,17 @@ fn bundle(full: &str, tree: &Offline, out: &mut String) -> std::fmt::Result {
 }
 
 fn variables(variables: &Variables) -> String {
-    let words = variables.0.iter().map(|(name, value)| match value {
+    let entries = variables.0.iter().map(|(name, value)| match value {
         Value::Text(text) => format!("{name}={text:?}"),
         Value::Number(text) => format!("{name}={text}"),
         Value::Bool(value) => format!("{name}={value}"),
     });
-    let words: Vec<String> = words.collect();
-    if words.is_empty() { "no variables".into() } else { words.join(" ") }
+    let entries: Vec<String> = entries.collect();
+    if entries.is_empty() { "no variables".into() } else { entries.join(" ") }
 }
 
 fn guard(guard: &Guard) -> String {
-    let allowance = |one: Allowance| match (one.percent, one.count) {
+    let allowance = |limit: Allowance| match (limit.percent, limit.count) {
         (Some(percent), Some(count)) => format!("{percent}%,{count}"),
         (Some(percent), None) => format!("{percent}%"),
         (None, Some(count)) => count.to_string(),

@@ -1,4 +1,4 @@
-//! The examples have no defects, and every bundle of them reaches a cluster.
+//! Checks that the examples have no defects, and that each of their bundles targets a cluster.
 
 use std::path::Path;
 
@@ -7,23 +7,23 @@ use hub_render::Renderer;
 use hub_render::worktree::{Offline, Role};
 
 #[test]
-fn what_newcomers_start_from_has_no_defects() -> Result<()> {
+fn retail_example_has_no_defects() -> Result<()> {
     is_sound("retail", 5)
 }
 
 #[test]
-fn the_example_of_waves_has_no_defects() -> Result<()> {
+fn edge_waves_example_has_no_defects() -> Result<()> {
     is_sound("edge-waves", 1)
 }
 
-/// Looks at an example of so many bundles or more.
+/// Checks an example that must have at least `bundles` bundles.
 fn is_sound(example: &str, bundles: usize) -> Result<()> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples").join(example);
     let tree = Offline::load(&folder, &Role::default(), &Renderer::default())?;
     let found = tree.lint();
     let defects: Vec<String> = found.iter().filter(|found| !found.note).map(ToString::to_string).collect();
     ensure!(defects.is_empty(), "{}", defects.join("\n"));
-    ensure!(tree.goals().bundles.len() >= bundles, "{bundles} bundles or more");
+    ensure!(tree.goals().bundles.len() >= bundles, "expected at least {bundles} bundles");
     for (name, goal) in &tree.goals().bundles {
         ensure!(!goal.pairs.is_empty(), "{name} reaches no cluster");
         for cluster in tree.clusters() {

@@ -1,5 +1,5 @@
-//! YAML is read as kubectl reads it: every file under `kubectl/` through the pinned kubectl and
-//! through Drover gives the same objects, or an error in both.
+//! Checks that Drover parses YAML as kubectl does: for each file under `kubectl/`, both produce the same objects or
+//! both fail.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -20,10 +20,10 @@ fn files() -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// What a reader makes of a file: its objects, or why it refuses.
+/// The objects of a file, or the parse error.
 type Read = std::result::Result<Vec<Json>, String>;
 
-/// What kubectl reads, without asking any server.
+/// Parses a file with kubectl, without contacting a server.
 fn by_kubectl(kubectl: &Path, file: &Path) -> Result<Read> {
     let output = Command::new(kubectl)
         .args(["annotate", "--local", "--dry-run=client", "-o", "json", "-f"])
@@ -41,7 +41,7 @@ fn by_kubectl(kubectl: &Path, file: &Path) -> Result<Read> {
         let metadata = object.get_mut("metadata").and_then(Json::as_object_mut);
         let metadata = metadata.context("kubectl gave an object without metadata")?;
         let annotations = metadata.get_mut("annotations").and_then(Json::as_object_mut);
-        let annotations = annotations.context("kubectl gave an object without its mark")?;
+        let annotations = annotations.context("kubectl gave an object without the test annotation")?;
         annotations.remove(MARK);
         if annotations.is_empty() {
             metadata.remove("annotations");
@@ -56,12 +56,12 @@ fn by_drover(file: &Path) -> Result<Read> {
     let placed = match hub_render::manifest::document::read("file.yaml", &bytes) {
         Ok(placed) => placed,
         Err(defects) => {
-            let words: Vec<String> = defects.iter().map(ToString::to_string).collect();
-            return Ok(Err(words.join("; ")));
+            let messages: Vec<String> = defects.iter().map(ToString::to_string).collect();
+            return Ok(Err(messages.join("; ")));
         }
     };
-    let objects = placed.into_iter().map(|one| {
-        let mut object = one.node.to_json();
+    let objects = placed.into_iter().map(|manifest| {
+        let mut object = manifest.node.to_json();
         if let Some(metadata) = object.get_mut("metadata").and_then(Json::as_object_mut) {
             metadata.retain(|name, value| name != "annotations" || !value.is_null());
         }
@@ -70,7 +70,7 @@ fn by_drover(file: &Path) -> Result<Read> {
     Ok(Ok(objects.collect()))
 }
 
-/// Equal, with numbers compared by what an API server makes of them.
+/// Compares JSON, treating numbers as equal if the API server would.
 fn same(a: &Json, b: &Json) -> bool {
     match (a, b) {
         (Json::Number(a), Json::Number(b)) => {
@@ -85,9 +85,9 @@ fn same(a: &Json, b: &Json) -> bool {
 }
 
 #[test]
-fn yaml_reads_as_kubectl_reads_it() -> Result<()> {
+fn parses_yaml_like_kubectl() -> Result<()> {
     let kubectl = tools::program(Program::Kubectl)?;
-    let (mut compared, mut refused, mut wrong) = (0, 0, Vec::new());
+    let (mut compared, mut refused, mut mismatches) = (0, 0, Vec::new());
     for file in files()? {
         let name = file.display();
         let stricter = name.to_string().contains("stricter-");
@@ -99,16 +99,16 @@ fn yaml_reads_as_kubectl_reads_it() -> Result<()> {
                 let equal = kubectl.len() == drover.len() && kubectl.iter().zip(&drover).all(|(a, b)| same(a, b));
                 if !equal {
                     let (kubectl, drover) = (Json::from(kubectl), Json::from(drover));
-                    wrong.push(format!("{name}\n  kubectl {kubectl}\n  drover  {drover}"));
+                    mismatches.push(format!("{name}\n  kubectl {kubectl}\n  drover  {drover}"));
                 }
             }
             (kubectl, drover) => {
-                let words = |read: Read| read.err().unwrap_or_else(|| "reads it".into());
-                wrong.push(format!("{name}\n  kubectl {}\n  drover  {}", words(kubectl), words(drover)));
+                let messages = |read: Read| read.err().unwrap_or_else(|| "reads it".into());
+                mismatches.push(format!("{name}\n  kubectl {}\n  drover  {}", messages(kubectl), messages(drover)));
             }
         }
     }
-    ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
+    ensure!(mismatches.is_empty(), "{}", mismatches.join("\n"));
     ensure!(compared >= 15 && refused >= 3, "compared {compared} objects, {refused} refused by both");
     Ok(())
 }

@@ -1,5 +1,4 @@
-//! The JSON Schemas under `docs/schemas` are those of the types that read declarations.
-//! `UPDATE=1` writes them anew.
+//! Checks that the JSON Schemas under `docs/schemas` match the declaration types. `UPDATE=1` rewrites them.
 
 use std::path::Path;
 
@@ -7,7 +6,7 @@ use anyhow::{Result, ensure};
 use hub_core::source::catalog::schemas;
 
 #[test]
-fn the_schemas_are_current() -> Result<()> {
+fn schemas_are_up_to_date() -> Result<()> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/schemas");
     let update = std::env::var_os("UPDATE").is_some();
     for (kind, schema) in schemas() {
@@ -18,13 +17,13 @@ fn the_schemas_are_current() -> Result<()> {
             std::fs::write(&path, &text)?;
         }
         let found = std::fs::read_to_string(&path).unwrap_or_default();
-        ensure!(found == text, "{} is not current; UPDATE=1 writes it", path.display());
+        ensure!(found == text, "{} is outdated; run with UPDATE=1 to rewrite it", path.display());
     }
     for entry in std::fs::read_dir(&folder)? {
         let path = entry?.path();
         if path.is_file() {
             let kind = path.file_stem().and_then(|kind| kind.to_str()).unwrap_or_default();
-            ensure!(schemas().contains_key(kind), "{} is the schema of no kind", path.display());
+            ensure!(schemas().contains_key(kind), "{} does not belong to any kind", path.display());
         }
     }
     Ok(())

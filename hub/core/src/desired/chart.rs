@@ -1,5 +1,5 @@
-//! The files of a chart that lies in the source, with the charts in other folders of the source that
-//! it depends on by `repository: file://…`.
+//! Collects the files of a chart stored in the source, including the local charts that it depends on through
+//! `repository: file://…`.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -10,8 +10,8 @@ use super::lock::Origin;
 use super::paths::{Found, Reader, join};
 use crate::source::yaml::{self, Data, Node};
 
-/// Takes a chart and all that it depends on: from folder to folder in a queue, since each is named
-/// by the one before, and a chain of them may be as long as a source has folders.
+/// Adds a chart and its transitive dependencies to `reader`. Uses a queue, because a chain of dependencies can be too
+/// long for recursion.
 pub(super) fn take(root: &str, reader: &mut Reader<'_>) {
     let mut done = BTreeSet::from([root.to_owned()]);
     let mut pending = VecDeque::from([(root.to_owned(), 0)]);
@@ -19,19 +19,18 @@ pub(super) fn take(root: &str, reader: &mut Reader<'_>) {
         let Some(chart) = join(&folder, "Chart.yaml") else { continue };
         if !reader.take_folder(&folder) {
             let max = limits::CHART_FILES_MAX;
-            let message =
-                format!("the chart is made of more than {max} files; give it a folder of its own, or split it");
+            let message = format!("the chart has more than {max} files; move it to its own folder, or split it");
             return reader.defect(&chart, 0, &message);
         }
-        let (file, named) = dependencies(&folder, chart, reader);
-        for (line, dependency) in named {
+        let (file, local_dependencies) = dependencies(&folder, chart, reader);
+        for (line, dependency) in local_dependencies {
             if !done.insert(dependency.clone()) {
                 continue;
             }
             if depth >= limits::CHART_DEPTH_MAX {
                 let max = limits::CHART_DEPTH_MAX;
                 let message =
-                    format!("{dependency} is a chart that charts depend on, more than {max} deep; flatten it");
+                    format!("chart dependency {dependency} is nested more than {max} deep; flatten the dependencies");
                 return reader.defect(&file, line, &message);
             }
             pending.push_back((dependency, depth + 1));
@@ -39,11 +38,11 @@ pub(super) fn take(root: &str, reader: &mut Reader<'_>) {
     }
 }
 
-/// The folders of the source that a chart depends on, each with its line, and the file that says so:
-/// charts of the first format have a requirements.yaml. Helm says what is wrong with what cannot be read.
+/// The file that declares a chart's dependencies (requirements.yaml for `apiVersion: v1` charts), and the line and
+/// folder of each local one. Unreadable files are left for Helm to report.
 fn dependencies(folder: &str, chart: String, reader: &mut Reader<'_>) -> (String, Vec<(u32, String)>) {
-    let local = |one: &Node| {
-        let repository = one.get("repository")?;
+    let local = |dependency: &Node| {
+        let repository = dependency.get("repository")?;
         Some((repository.line, join(folder, repository.text()?.strip_prefix("file://")?)?))
     };
     for file in [Some(chart.clone()), join(folder, "requirements.yaml")].into_iter().flatten() {
@@ -101,11 +100,13 @@ fn is_in_charts(folder: &str, name: &str, reader: &Reader<'_>) -> bool {
     let Some(prefix) = join(folder, &format!("charts/{name}")) else { return false };
     reader.after(&prefix).any(|rest| {
         let suffix = rest.strip_suffix(".tgz").or(rest.strip_suffix("/Chart.yaml"));
-        suffix.is_some_and(|suffix| suffix.is_empty() || suffix.strip_prefix('-').is_some_and(|one| !is_range(one)))
+        suffix.is_some_and(|suffix| {
+            suffix.is_empty() || suffix.strip_prefix('-').is_some_and(|dependency| !is_range(dependency))
+        })
     })
 }
 
-/// A text or number as written; empty if the field is missing.
+/// A string or number as written; empty if the field is missing.
 pub(super) fn scalar<'n>(node: &'n Node, field: &str) -> &'n str {
     match node.get(field).map(|node| &node.data) {
         Some(Data::Text(text) | Data::Number(_, text)) => text,
@@ -134,19 +135,19 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_of_charts_ends_at_its_limit() {
-        let whole = chain(limits::CHART_DEPTH_MAX + 1);
-        let mut reader = Reader::new(&whole);
+    fn limits_dependency_depth() {
+        let too_deep = chain(limits::CHART_DEPTH_MAX + 1);
+        let mut reader = Reader::new(&too_deep);
         take("c0", &mut reader);
         assert_eq!(
             reader.defects.iter().map(ToString::to_string).collect::<Vec<_>>(),
-            ["c10/Chart.yaml:4: defect: c11 is a chart that charts depend on, more than 10 deep; flatten it"]
+            ["c10/Chart.yaml:4: defect: chart dependency c11 is nested more than 10 deep; flatten the dependencies"]
         );
         let good = snapshot([("c0/Chart.yaml".to_owned(), "name: c".to_owned())].into_iter());
         let mut reader = Reader::new(&good);
         take("c0", &mut reader);
         assert_eq!((reader.defects.len(), reader.files().len()), (0, 1));
-        // One per folder of a source: what is looked at is bounded, and so is the stack.
+        // Neither the work nor the stack grows with the length of the chain.
         let long = chain(20_000);
         let mut reader = Reader::new(&long);
         take("c0", &mut reader);
@@ -154,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chart_of_the_first_format_names_others_in_a_file_of_its_own() {
+    fn reads_requirements_yaml() {
         let files = [
             ("a/Chart.yaml", "name: a"),
             ("a/requirements.yaml", "dependencies:\n- {name: b, repository: \"file://../b\"}\n"),
@@ -170,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chart_that_is_the_whole_source_is_looked_at_no_further_than_its_limit() {
+    fn stops_scanning_at_the_file_limit() {
         let files = (0..3 * limits::CHART_FILES_MAX).map(|at| (format!("f/{at:06}"), String::new()));
         let large = snapshot(files.chain([("Chart.yaml".to_owned(), "name: c".to_owned())]));
         let mut reader = Reader::new(&large);
@@ -178,7 +179,7 @@ mod tests {
         assert_eq!(
             reader.defects[0].to_string(),
             format!(
-                "Chart.yaml: defect: the chart is made of more than {} files; give it a folder of its own, or split it",
+                "Chart.yaml: defect: the chart has more than {} files; move it to its own folder, or split it",
                 limits::CHART_FILES_MAX
             )
         );

@@ -1,5 +1,5 @@
-//! From a recipe and the clusters to what is rendered: one input for each combination of target,
-//! overrides and early variables that some cluster uses.
+//! Expands a recipe into render inputs: one for each combination of target, overrides and early variables that some
+//! cluster uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,42 +18,35 @@ use crate::source::catalog::spec::BundleSpec;
 use crate::source::catalog::{Declared, Defect};
 use crate::source::selector::Index;
 
-/// The programs that renderings use, as far as they shape what comes out.
+/// The versions of Kustomize and Helm, which affect the output; `None` if a program is unavailable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tools {
-    /// The version of Kustomize; `None` where there is none.
     pub kustomize: Option<String>,
-    /// The version of Helm; `None` where there is none.
     pub helm: Option<String>,
 }
 
-/// One thing to render, and the clusters that use it.
+/// A render input and the clusters that use it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Combination {
-    /// What to render.
     pub input: RenderInput,
-    /// In which clusters it is used; none where the bundle has no cluster yet.
+    /// Empty if the bundle targets no cluster yet.
     pub clusters: RoaringBitmap,
 }
 
-/// Clusters, for selectors and by number.
+/// All clusters, indexed by label and by number.
 #[derive(Clone, Copy, Debug)]
 pub struct Clusters<'a> {
-    /// For selectors.
     pub index: &'a Index,
-    /// By number.
     pub by_number: &'a BTreeMap<u32, &'a ClusterFacts>,
 }
 
-/// What shapes a rendering: the way, the overrides that match, and the early variables.
+/// Distinguishes renderings: the index of the engine input, the matching overrides and the early variables.
 type Shape = (usize, Vec<usize>, Variables);
 
 impl Recipe {
-    /// What is rendered of the bundle for these clusters. Where it has none yet, it is rendered as
-    /// it stands, so that its defects show.
-    ///
-    /// # Errors
-    /// An early variable is missing or unfit, or there are too many combinations.
+    /// The renderings that these clusters need. A bundle without clusters is rendered once with its defaults, so that
+    /// its defects are still reported. Fails if an early variable is missing or invalid, or if there are too many
+    /// combinations.
     pub fn combinations(
         &self,
         item: &Declared<BundleSpec>,
@@ -61,46 +54,49 @@ impl Recipe {
         clusters: Clusters<'_>,
         tools: &Tools,
     ) -> Result<Vec<Combination>, Vec<Defect>> {
-        let mut shapes: BTreeMap<Shape, RoaringBitmap> = BTreeMap::new();
+        let mut by_key: BTreeMap<Shape, RoaringBitmap> = BTreeMap::new();
         let mut defects = Vec::new();
         let layers = layers(common, item, clusters.index);
-        for ((way, extras), on) in self.groups(item, clusters.index) {
-            let needs = self.needs(way, &extras);
+        for ((engine_input, overrides), members) in self.groups(item, clusters.index) {
+            let needs = self.needs(engine_input, &overrides);
             if needs.is_empty() {
-                shapes.insert((way, extras, Variables::default()), on);
+                by_key.insert((engine_input, overrides, Variables::default()), members);
                 continue;
             }
             let optional = optional_names(needs.iter().map(|need| (&*need.name, need.has_default)));
-            for cluster in on.iter().filter_map(|number| clusters.by_number.get(&number)) {
+            for cluster in members.iter().filter_map(|number| clusters.by_number.get(&number)) {
                 let names = needs.iter().map(|need| &*need.name);
                 let table = fill_optional(needed_variables(&layers, names, cluster), &optional);
                 if defects.len() < limits::DEFECTS_PER_BUNDLE_MAX {
-                    defects.extend(unfit(&table, &needs).map(|what| {
-                        let message = format!("cluster {}: {what}, which is needed to render", cluster.name);
+                    defects.extend(unfit(&table, &needs).map(|problem| {
+                        let message =
+                            format!("cluster {}: {problem}; the variable is needed at render time", cluster.name);
                         item.defect("spec.variables", message)
                     }));
                 }
-                shapes.entry((way, extras.clone(), table)).or_default().insert(cluster.number);
+                by_key.entry((engine_input, overrides.clone(), table)).or_default().insert(cluster.number);
             }
         }
-        if shapes.len() > limits::RENDERINGS_PER_BUNDLE_MAX {
-            let (found, max) = (shapes.len(), limits::RENDERINGS_PER_BUNDLE_MAX);
+        if by_key.len() > limits::RENDERINGS_PER_BUNDLE_MAX {
+            let (found, max) = (by_key.len(), limits::RENDERINGS_PER_BUNDLE_MAX);
             let message = format!(
-                "its clusters need {found} different renderings, more than {max}; use variables in \
-                 templates only where something is computed from them, and bind the rest late"
+                "the bundle's clusters need {found} different renderings, and the limit is {max}; use \
+                     variables in Helm values and Kustomize generators only where a template computes on them, \
+                     and leave the rest to be substituted in the cluster"
             );
             defects.push(item.defect("spec.variables", message));
         }
         if !defects.is_empty() {
             return Err(defects);
         }
-        if shapes.is_empty() {
-            let way = self.targets.first().copied().unwrap_or_default();
-            let needs = self.needs(way, &[]);
-            shapes.extend(defaults(item, &needs).map(|table| ((way, Vec::new(), table), RoaringBitmap::new())));
+        if by_key.is_empty() {
+            let engine_input = self.targets.first().copied().unwrap_or_default();
+            let needs = self.needs(engine_input, &[]);
+            by_key
+                .extend(defaults(item, &needs).map(|table| ((engine_input, Vec::new(), table), RoaringBitmap::new())));
         }
-        let combine = |(shape, clusters)| Combination { input: self.input(shape, tools), clusters };
-        let mut all: Vec<Combination> = shapes.into_iter().map(combine).collect();
+        let combine = |(key, clusters)| Combination { input: self.input(key, tools), clusters };
+        let mut all: Vec<Combination> = by_key.into_iter().map(combine).collect();
         for provider in &self.providers {
             provider.add_to(&mut all, common, clusters, tools);
         }
@@ -110,54 +106,54 @@ impl Recipe {
         Ok(all)
     }
 
-    /// Clusters by the way and the overrides that shape their rendering.
+    /// Groups clusters by engine input and by the overrides that affect their rendering.
     fn groups(&self, item: &Declared<BundleSpec>, index: &Index) -> BTreeMap<(usize, Vec<usize>), RoaringBitmap> {
         let mut groups: BTreeMap<(usize, Vec<usize>), RoaringBitmap> = BTreeMap::new();
-        let mut left = index.all().clone();
-        for (target, way) in item.spec.targets.iter().zip(&self.targets) {
-            let on = index.select(&target.selector) & &left;
-            left -= &on;
-            if !on.is_empty() {
-                *groups.entry((*way, Vec::new())).or_default() |= on;
+        let mut remaining = index.all().clone();
+        for (target, engine_input) in item.spec.targets.iter().zip(&self.targets) {
+            let members = index.select(&target.selector) & &remaining;
+            remaining -= &members;
+            if !members.is_empty() {
+                *groups.entry((*engine_input, Vec::new())).or_default() |= members;
             }
         }
-        for (at, over) in item.spec.overrides.iter().enumerate() {
+        for (at, override_spec) in item.spec.overrides.iter().enumerate() {
             if self.extras.get(at).is_none_or(Extra::is_empty) {
                 continue;
             }
-            let matched = index.select(&over.selector);
+            let matched = index.select(&override_spec.selector);
             let before = std::mem::take(&mut groups);
-            for ((way, extras), on) in before {
-                let (with, without) = (&on & &matched, &on - &matched);
+            for ((engine_input, overrides), members) in before {
+                let (with, without) = (&members & &matched, &members - &matched);
                 if !with.is_empty() {
-                    let mut extras = extras.clone();
-                    extras.push(at);
-                    *groups.entry((way, extras)).or_default() |= with;
+                    let mut overrides = overrides.clone();
+                    overrides.push(at);
+                    *groups.entry((engine_input, overrides)).or_default() |= with;
                 }
                 if !without.is_empty() {
-                    *groups.entry((way, extras)).or_default() |= without;
+                    *groups.entry((engine_input, overrides)).or_default() |= without;
                 }
             }
         }
         groups
     }
 
-    fn needs(&self, way: usize, extras: &[usize]) -> BTreeSet<Need> {
-        let mut needs = self.ways.get(way).map(|way| way.needs.clone()).unwrap_or_default();
-        needs.extend(extras.iter().filter_map(|at| self.extras.get(*at)).flat_map(|extra| extra.needs.clone()));
+    fn needs(&self, engine_input: usize, overrides: &[usize]) -> BTreeSet<Need> {
+        let mut needs = self.ways.get(engine_input).map(|engine_input| engine_input.needs.clone()).unwrap_or_default();
+        needs.extend(overrides.iter().filter_map(|at| self.extras.get(*at)).flat_map(|extra| extra.needs.clone()));
         needs
     }
 
-    fn input(&self, (way, extras, early): Shape, tools: &Tools) -> RenderInput {
-        let way = self.ways.get(way).cloned().unwrap_or_default();
-        let extras: Vec<_> = extras.iter().filter_map(|at| self.extras.get(*at)).collect();
-        let mut how = way.how;
+    fn input(&self, (engine_input, overrides, early): Shape, tools: &Tools) -> RenderInput {
+        let engine_input = self.ways.get(engine_input).cloned().unwrap_or_default();
+        let overrides: Vec<_> = overrides.iter().filter_map(|at| self.extras.get(*at)).collect();
+        let mut how = engine_input.how;
         if let How::Helm(helm) = &mut how {
-            helm.values.extend(extras.iter().flat_map(|extra| extra.values.clone()));
+            helm.values.extend(overrides.iter().flat_map(|extra| extra.values.clone()));
         }
-        let (mut files, mut additions) = (way.files, way.additions);
+        let (mut files, mut additions) = (engine_input.files, engine_input.additions);
         if matches!(how, How::Kustomize { .. }) {
-            for extra in &extras {
+            for extra in &overrides {
                 files.extend(extra.files.iter().cloned());
                 additions.extend(&extra.additions);
             }
@@ -165,7 +161,7 @@ impl Recipe {
             files.dedup();
         }
         let mut patches = self.patches.clone();
-        patches.extend(extras.iter().flat_map(|extra| extra.patches.clone()));
+        patches.extend(overrides.iter().flat_map(|extra| extra.patches.clone()));
         RenderInput {
             digest: Digest::default(),
             bundle: self.bundle.clone(),
@@ -183,7 +179,7 @@ impl Recipe {
     }
 }
 
-/// What is missing or unfit of what a rendering needs.
+/// Describes each needed variable that is missing or invalid in `table`.
 fn unfit<'a>(table: &'a Variables, needs: &'a BTreeSet<Need>) -> impl Iterator<Item = String> + 'a {
     needs.iter().filter_map(|need| match table.0.get(&need.name) {
         None => Some(format!("variable {} has no value", need.name)),
@@ -219,9 +215,9 @@ fn address(input: &RenderInput) -> Digest {
     let inflated = (!additions.inflations.is_empty()).then_some(&tools.helm);
     let providers: Vec<_> =
         providers.iter().map(|one| (&one.bundle, one.input.as_ref().map(|input| input.digest))).collect();
-    let shape = json!([how, settings, path, patches, patched, early.0, additions, inflated, providers]);
+    let key = json!([how, settings, path, patches, patched, early.0, additions, inflated, providers]);
     let head = [&b"rendering"[..], &RENDERER_VERSION.to_be_bytes()].map(<[u8]>::to_vec);
-    let shape = shape.to_string().into_bytes();
+    let key = key.to_string().into_bytes();
     let files = files.iter().flat_map(|file| [file.path.as_bytes(), file.id.as_bytes()]);
-    Digest::of_parts(head.iter().map(Vec::as_slice).chain([&*shape]).chain(files))
+    Digest::of_parts(head.iter().map(Vec::as_slice).chain([&*key]).chain(files))
 }

@@ -1,8 +1,8 @@
-//! Early binding: variables that a template computes on are bound before any program sees them.
+//! Early binding: substitutes the variables that a template computes on, before Helm or Kustomize runs.
 //!
-//! That is what Helm's values say and what Kustomize's generators read; everything else binds late,
-//! in the cluster. The rules of [`proto_model::bind`] hold here, too: only listed names, and what
-//! was bound is not scanned again.
+//! It applies to Helm values and to the inputs of Kustomize generators. All other variables are bound late, by the
+//! spoke. The rules of [`proto_model::bind`] apply here too: only listed names are replaced, and substituted text is
+//! not scanned again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,38 +11,34 @@ use proto_model::bind::{self, BindError, Form};
 use proto_model::variant::Binds;
 use serde_json::{Value as Json, json};
 
-/// A variable that a rendering needs, and as what.
+/// A variable that a rendering needs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Need {
-    /// The name.
     pub name: String,
-    /// The type that it must give.
+    /// The type that its value must have.
     pub form: Form,
     /// Whether the reference has its own default.
     pub has_default: bool,
 }
 
-/// Variables that a bundle lists.
+/// The variables that a bundle lists.
 pub type Listed = BTreeMap<String, Binds>;
 
-/// Fields of a kustomization that generate objects.
+/// The kustomization fields that generate objects.
 const GENERATORS: [&str; 2] = ["configMapGenerator", "secretGenerator"];
 
-/// What a document of values needs.
-///
-/// # Errors
-/// A typed reference with other text around it.
+/// The variables that a values document references. Fails if a typed reference has other text around it.
 pub fn needs(values: &Json, listed: &Listed) -> Result<BTreeSet<Need>, String> {
-    // Below a key of its own nothing means the name or the kind of an object.
+    // Nested under a key, no field is mistaken for an object's name or kind.
     let wrapped = json!({"values": values});
     let uses = bind::uses(&wrapped, listed).map_err(|error| words(&error))?;
-    Ok(uses.into_iter().map(|one| Need { name: one.name, form: one.form, has_default: one.has_default }).collect())
+    Ok(uses
+        .into_iter()
+        .map(|entry| Need { name: entry.name, form: entry.form, has_default: entry.has_default })
+        .collect())
 }
 
-/// Binds a document of values.
-///
-/// # Errors
-/// A value is missing or gives another type than is asked for.
+/// Substitutes variables in a values document. Fails if a value is missing or has the wrong type.
 pub fn bind(values: &Json, variables: &Variables, listed: &Listed) -> Result<Json, String> {
     let mut wrapped = json!({"values": values});
     if bind::is_flux(listed) {
@@ -62,54 +58,40 @@ fn keep_escapes(value: &mut Json) {
     }
 }
 
-/// What a text needs, for example a file that a generator reads.
-///
-/// # Errors
-/// A typed reference with other text around it.
+/// The variables that a text references, such as a file that a generator reads.
 pub fn text_needs(text: &str, listed: &Listed) -> Result<BTreeSet<Need>, String> {
     needs(&Json::from(text), listed)
 }
 
-/// Binds a text.
-///
-/// # Errors
-/// As [`bind`].
 pub fn bind_text(text: &str, variables: &Variables, listed: &Listed) -> Result<String, String> {
     match bind(&Json::from(text), variables, listed)? {
         Json::String(bound) => Ok(bound),
-        // A typed reference that is the whole text.
+        // The whole text was one typed reference.
         other => Ok(other.to_string()),
     }
 }
 
-/// What the generators of a kustomization need themselves, without the files that they read.
-///
-/// # Errors
-/// A typed reference with other text around it.
+/// The variables that the literals of a kustomization's generators reference.
 pub fn generator_needs(kustomization: &Json, listed: &Listed) -> Result<BTreeSet<Need>, String> {
     let mut found = BTreeSet::new();
-    for literals in generators(kustomization).filter_map(|one| one.get("literals")) {
+    for literals in generators(kustomization).filter_map(|entry| entry.get("literals")) {
         found.extend(needs(literals, listed)?);
     }
     Ok(found)
 }
 
-/// A kustomization of which the generators' literals are bound, and nothing else.
-///
-/// # Errors
-/// As [`bind`].
+/// Substitutes variables in the literals of a kustomization's generators, and nowhere else.
 pub fn bind_generators(kustomization: &Json, variables: &Variables, listed: &Listed) -> Result<Json, String> {
     let mut bound = kustomization.clone();
     for field in GENERATORS {
         let all = bound.get_mut(field).and_then(Json::as_array_mut).into_iter().flatten();
-        for literals in all.filter_map(|one| one.get_mut("literals")) {
+        for literals in all.filter_map(|entry| entry.get_mut("literals")) {
             *literals = bind(literals, variables, listed)?;
         }
     }
     Ok(bound)
 }
 
-/// The generators of a kustomization.
 pub(super) fn generators(kustomization: &Json) -> impl Iterator<Item = &Json> {
     GENERATORS.iter().filter_map(|field| kustomization.get(field)?.as_array()).flatten()
 }
@@ -137,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn values_take_their_types_and_nothing_is_scanned_twice() {
+    fn binds_typed_values_without_rescanning() {
         let values = json!({"kind": "${name}", "n": "${size|int}", "other": "${unlisted}", "list": ["a-${size}"]});
         let needs = needs(&values, &listed()).unwrap();
         assert_eq!(needs.iter().map(|need| &*need.name).collect::<Vec<_>>(), ["name", "size", "size"]);
@@ -146,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn only_literals_of_generators_are_bound() {
+    fn binds_only_generator_literals() {
         let kustomization = json!({
             "namePrefix": "${name}-",
             "configMapGenerator": [{"name": "${name}", "literals": ["size=${size}"]}],
@@ -158,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named_with_its_place() {
+    fn reports_path_of_missing_variable() {
         let error = bind(&json!({"a": {"b": "${size}"}}), &Variables::default(), &listed()).unwrap_err();
         assert!(error.starts_with("/a/b: variable size has no value"), "{error}");
         assert_eq!(bind_text("x=${size}", &variables(), &listed()).unwrap(), "x=3");

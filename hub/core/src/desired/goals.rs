@@ -1,4 +1,4 @@
-//! Clusters and renderings put together: who should run what.
+//! Computes goals: assigns each cluster a rendering and variable values for each bundle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,144 +11,129 @@ use super::combination::{Clusters, Combination, Tools};
 use super::input::RenderInput;
 use super::meta::VariantMeta;
 use super::recipe::Recipe;
-use super::variables::{Common, Layers, fill_optional, layers, needed_variables, optional_names};
 use super::source_recipes::Wanted;
+use super::variables::{Common, Layers, fill_optional, layers, needed_variables, optional_names};
 use super::{health, sops};
 use crate::source::catalog::spec::{BundleSpec, RolloutPolicySpec};
 use crate::source::catalog::{Catalog, Declared, Defect, Guard, full_name};
 use crate::source::selector::Index;
 use crate::state::command::Gap;
 
-/// Defects of one kind that are spelled out for one bundle; the rest are counted.
+/// The number of similar defects listed for one bundle. The rest are only counted.
 const SPELLED_OUT_MAX: usize = 5;
 
-/// What is known of a cluster that anything may be assigned to. One that is not listed keeps what
-/// it has.
+/// A cluster that can receive assignments. Clusters that are not listed keep what they have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterFacts {
-    /// Its number, for bitmaps.
+    /// Its index in bitmaps.
     pub number: u32,
-    /// Its name.
     pub name: String,
-    /// Its labels: those from Git over those of its token.
+    /// Labels from Git take precedence over those from the join token.
     pub labels: BTreeMap<String, String>,
 }
 
-/// The result of a rendering without defects.
+/// A successful rendering.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rendering {
-    /// Digest of the variant.
     pub variant: Digest,
-    /// What of its objects can be told without their bodies.
     pub meta: Arc<VariantMeta>,
 }
 
-/// What a cluster should run of one bundle.
+/// The content that a cluster should run for one bundle.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PairContent {
-    /// Digest of the variant.
     pub variant: Digest,
-    /// The variables that its objects use.
+    /// Only the variables that the objects use.
     pub variables: Variables,
 }
 
-/// What all clusters should run.
+/// The goals of all bundles of a source.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Goals {
     /// By full name.
     pub bundles: BTreeMap<String, BundleGoals>,
-    /// Bundles that are declared and of which something is wrong, and what: their goal stays what
-    /// it was.
+    /// Declared bundles that keep their previous goal, with the reason.
     pub held: BTreeMap<String, String>,
-    /// What is wrong.
     pub defects: Vec<Defect>,
-    /// What is to be rendered before the bundles that it holds have goals.
+    /// Inputs that are not rendered yet. Their bundles are held until they are.
     pub missing: Vec<RenderInput>,
-    /// Bundles with the very goals of last time, which are in no other list.
+    /// Bundles whose goals are unchanged since the last computation. They appear in no other field.
     pub same: BTreeSet<String>,
-    /// Former bundles that one in `held` replaces, and which: they keep what they have until it can take it over.
+    /// Replaced bundles whose successor is held, with that successor. They keep their objects until it can take them
+    /// over.
     pub awaited: BTreeMap<String, String>,
 }
 
-/// What goals were made from last time, where they took effect.
+/// The inputs of the last goals that were published.
 #[derive(Clone, Copy, Debug)]
 pub struct Last<'a> {
-    /// The inputs.
     pub inputs: Inputs<'a>,
     /// The bundles that had goals.
     pub bundles: &'a BTreeSet<String>,
 }
 
-/// What all clusters should run of one bundle.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BundleGoals {
-    /// What, and in which clusters. No cluster is in two of them.
+    /// Each content with its clusters. The cluster sets are disjoint.
     pub pairs: Vec<(PairContent, RoaringBitmap)>,
     /// The hub's guard, tightened by the bundle's policy.
     pub guard: Guard,
-    /// How they reach the clusters.
     pub policy: Arc<RolloutPolicySpec>,
-    /// Folder of the bundle, relative to the source's path.
+    /// The bundle's folder, relative to the source's path.
     pub path: String,
-    /// Variants that carry health checks, by their digests: they are stored before they are named.
+    /// Variants with health checks, by digest. They must be stored before a log entry refers to them.
     pub checked: BTreeMap<Digest, Checked>,
 }
 
-/// A rendering with health checks: they join it afterwards, so that no change of a check renders
-/// anything.
+/// A rendered variant with health checks added. They are added after rendering, so that changing a check renders
+/// nothing.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Checked {
-    /// Digest of the variant that was rendered.
+    /// The digest of the variant without the checks.
     pub rendered: Digest,
-    /// The same with its checks.
     pub variant: Variant,
 }
 
-/// What was rendered, by the digest of its input.
+/// Render results, by the digest of their input.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Renderings {
-    /// Without defects.
     pub done: BTreeMap<Digest, Rendering>,
-    /// With defects, which are told elsewhere.
+    /// Their defects are reported separately.
     pub failed: BTreeSet<Digest>,
     /// For `lint` and `plan`: goals keep the placeholders of generated values.
     pub is_preview: bool,
 }
 
-/// What goals are made from.
+/// The inputs of [`goals`].
 #[derive(Clone, Copy, Debug)]
 pub struct Inputs<'a> {
-    /// What the source declares.
     pub catalog: &'a Catalog,
-    /// What all sources say of clusters.
+    /// Declarations that apply across sources.
     pub common: &'a Common<'a>,
-    /// What the source's bundles are rendered from.
     pub wanted: &'a Wanted,
-    /// All clusters that anything may be assigned to.
+    /// All clusters that can receive assignments.
     pub clusters: &'a [ClusterFacts],
-    /// What was rendered.
     pub renderings: &'a Renderings,
-    /// The programs that render.
     pub tools: &'a Tools,
 }
 
-/// Puts clusters and renderings together. A bundle of which anything could not be rendered is
-/// held; so is one of which something was not rendered yet, which is then in `missing`.
+/// Computes the goals of a source. A bundle is held if one of its renderings failed or is not available yet; the latter
+/// are listed in `missing`.
 #[must_use]
-pub fn goals(inputs: Inputs<'_>, hub: &Guard) -> Goals {
-    goals_after(inputs, hub, None)
+pub fn goals(inputs: Inputs<'_>, hub_guard: &Guard) -> Goals {
+    goals_after(inputs, hub_guard, None)
 }
 
-/// The same, where `last` was before: what follows from nothing that changed is not worked out
-/// again, so that a commit that touches one bundle costs one.
+/// Like [`goals`], but skips bundles whose inputs are the same as in `last`, so that a commit to one bundle costs only
+/// that bundle.
 #[must_use]
-pub fn goals_after(inputs: Inputs<'_>, hub: &Guard, last: Option<Last<'_>>) -> Goals {
+pub fn goals_after(inputs: Inputs<'_>, hub_guard: &Guard, last: Option<Last<'_>>) -> Goals {
     let last = last.filter(|last| last.inputs.has_same_world(&inputs));
-    let sees = |one: &&ClusterFacts| inputs.catalog.sees(&one.labels);
-    let (seen, unseen): (Vec<&ClusterFacts>, Vec<_>) = inputs.clusters.iter().partition(sees);
-    let index: Index = seen.iter().map(|one| (one.number, &one.labels)).collect();
-    let by_number = seen.iter().map(|one| (one.number, *one)).collect();
-    let unseen: Index = unseen.iter().map(|one| (one.number, &one.labels)).collect();
+    let can_target = |cluster: &&ClusterFacts| inputs.catalog.sees(&cluster.labels);
+    let (visible, excluded): (Vec<&ClusterFacts>, Vec<_>) = inputs.clusters.iter().partition(can_target);
+    let index: Index = visible.iter().map(|cluster| (cluster.number, &cluster.labels)).collect();
+    let by_number = visible.iter().map(|cluster| (cluster.number, *cluster)).collect();
+    let excluded: Index = excluded.iter().map(|cluster| (cluster.number, &cluster.labels)).collect();
     let clusters = Clusters { index: &index, by_number: &by_number };
     let mut goals = Goals { held: inputs.catalog.held.clone(), ..Goals::default() };
     goals.held.extend(inputs.wanted.held.clone());
@@ -156,24 +141,24 @@ pub fn goals_after(inputs: Inputs<'_>, hub: &Guard, last: Option<Last<'_>>) -> G
         let Some(item) = inputs.catalog.bundles.get(full) else {
             continue;
         };
-        goals.defects.extend(unseen_targets(item, &index, &unseen));
+        goals.defects.extend(unseen_targets(item, &index, &excluded));
         if last.is_some_and(|last| last.has_same(full, item, recipe)) {
             goals.same.insert(full.clone());
             continue;
         }
-        let made = recipe.combinations(item, inputs.common, clusters, inputs.tools).and_then(|combinations| {
+        let result = recipe.combinations(item, inputs.common, clusters, inputs.tools).and_then(|combinations| {
             let Some(rendered) = rendered(combinations, clusters, inputs.renderings, full, &mut goals) else {
                 return Ok(None);
             };
-            One { inputs, item, recipe, rendered, clusters }.goals(hub).map(Some)
+            One { inputs, item, recipe, rendered, clusters }.goals(hub_guard).map(Some)
         });
-        match made {
+        match result {
             Ok(Some(bundle)) => {
                 goals.bundles.insert(full.clone(), bundle);
             }
             Ok(None) => {}
             Err(defects) => {
-                let why = defects.first().map_or("is defective", |defect| &defect.message);
+                let why = defects.first().map_or("the bundle has a defect", |defect| &defect.message);
                 goals.held.insert(full.clone(), why.to_owned());
                 goals.defects.extend(defects.into_iter().map(|defect| defect.holding(full)));
             }
@@ -187,20 +172,23 @@ impl Renderings {
     /// The variant of an input whose chart generates values, and which therefore needs one more rendering for each cluster.
     #[must_use]
     pub fn template(&self, input: &RenderInput) -> Option<Digest> {
-        self.done.get(&input.digest).filter(|one| !self.is_preview && one.meta.is_template()).map(|one| one.variant)
+        self.done
+            .get(&input.digest)
+            .filter(|cluster| !self.is_preview && cluster.meta.is_template())
+            .map(|cluster| cluster.variant)
     }
 }
 
 impl Goals {
-    /// Where a catalog may want more of clusters than these goals say.
+    /// The clusters for which the goals may be incomplete, because a bundle is held or a declaration is unreadable.
     #[must_use]
     pub fn gap(&self, catalog: &Catalog, clusters: &[ClusterFacts]) -> Option<Gap> {
         if self.held.is_empty() && catalog.boundaries.is_empty() {
             return None;
         }
-        let seen = clusters.iter().filter(|one| catalog.sees(&one.labels));
-        let index: Index = seen.map(|one| (one.number, &one.labels)).collect();
-        // The last good form of a declaration does not say whom the present one selects.
+        let visible = clusters.iter().filter(|cluster| catalog.sees(&cluster.labels));
+        let index: Index = visible.map(|cluster| (cluster.number, &cluster.labels)).collect();
+        // The last valid version of a declaration does not show which clusters the invalid one selects.
         let clusters = if catalog.held.is_empty() && catalog.boundaries.is_empty() {
             let targets =
                 self.held.keys().filter_map(|full| catalog.bundles.get(full)).flat_map(|item| &item.spec.targets);
@@ -212,19 +200,19 @@ impl Goals {
         Some(Gap { clusters: clusters.into(), only: self.held.keys().next().filter(|_| is_one).cloned() })
     }
 
-    /// Former bundles whose successor is held stay: nobody is there who could take over what they own.
+    /// Keeps replaced bundles whose successor is held, because it cannot take over their objects yet.
     pub fn await_successors(&mut self, catalog: &Catalog) {
         let held = self.held.keys().filter_map(|full| Some((full, catalog.bundles.get(full)?)));
         for (full, item) in held {
-            let olds = item.spec.replaces.iter().map(|old| full_name(&item.source, old));
-            let gone = olds.filter(|old| !catalog.bundles.contains_key(old) && !catalog.held.contains_key(old));
-            self.awaited.extend(gone.map(|old| (old, full.clone())));
+            let replaced = item.spec.replaces.iter().map(|old| full_name(&item.source, old));
+            let removed = replaced.filter(|old| !catalog.bundles.contains_key(old) && !catalog.held.contains_key(old));
+            self.awaited.extend(removed.map(|old| (old, full.clone())));
         }
     }
 }
 
 impl Inputs<'_> {
-    /// Whether all that counts for every bundle is what it is there.
+    /// Whether the inputs that all bundles share are equal.
     fn has_same_world(&self, other: &Inputs<'_>) -> bool {
         self.clusters == other.clusters
             && self.common == other.common
@@ -242,22 +230,23 @@ impl Last<'_> {
     }
 }
 
-/// Notes about targets of which every cluster is one that the source does not see.
-fn unseen_targets(item: &Declared<BundleSpec>, seen: &Index, unseen: &Index) -> Vec<Defect> {
-    if unseen.all().is_empty() {
+/// Notes on targets that match only clusters outside the source's `may.clusters`.
+fn unseen_targets(item: &Declared<BundleSpec>, visible: &Index, excluded: &Index) -> Vec<Defect> {
+    if excluded.all().is_empty() {
         return Vec::new();
     }
     let targets = item.spec.targets.iter().enumerate();
-    let vain = targets
-        .filter(|(_, target)| seen.select(&target.selector).is_empty() && !unseen.select(&target.selector).is_empty());
+    let excluded_only = targets.filter(|(_, target)| {
+        visible.select(&target.selector).is_empty() && !excluded.select(&target.selector).is_empty()
+    });
     let note = |(at, _)| {
-        let message = "matches clusters of other sources alone: may.clusters of this Source leaves them out";
+        let message = "the target matches only clusters that may.clusters of this Source excludes";
         item.defect(&format!("spec.targets.{at}"), message).as_note()
     };
-    vain.map(note).collect()
+    excluded_only.map(note).collect()
 }
 
-/// The renderings of all combinations; `None` where one is not there, which holds the bundle.
+/// The renderings of all combinations. If one is unavailable, holds the bundle and returns `None`.
 fn rendered<'a>(
     combinations: Vec<Combination>,
     known: Clusters<'_>,
@@ -265,14 +254,14 @@ fn rendered<'a>(
     full: &str,
     goals: &mut Goals,
 ) -> Option<Vec<(&'a Rendering, RoaringBitmap)>> {
-    let (mut found, mut whole) = (Vec::new(), true);
+    let (mut found, mut is_complete) = (Vec::new(), true);
     let mut take = |digest: Digest, input: &dyn Fn() -> RenderInput, clusters: RoaringBitmap| {
         if let Some(rendering) = renderings.done.get(&digest) {
             return found.push((rendering, clusters));
         }
-        whole = false;
+        is_complete = false;
         let has_failed = renderings.failed.contains(&digest);
-        let why = if has_failed { "it could not be rendered" } else { "it is being rendered" };
+        let why = if has_failed { "rendering failed" } else { "rendering is in progress" };
         goals.held.insert(full.to_owned(), why.into());
         if !has_failed {
             goals.missing.push(input());
@@ -291,10 +280,10 @@ fn rendered<'a>(
             );
         }
     }
-    whole.then_some(found)
+    is_complete.then_some(found)
 }
 
-/// One bundle and what its goals are made of.
+/// Computes the goals of one bundle.
 struct One<'a> {
     inputs: Inputs<'a>,
     item: &'a Declared<BundleSpec>,
@@ -304,7 +293,7 @@ struct One<'a> {
 }
 
 impl One<'_> {
-    fn goals(&self, hub: &Guard) -> Result<BundleGoals, Vec<Defect>> {
+    fn goals(&self, hub_guard: &Guard) -> Result<BundleGoals, Vec<Defect>> {
         let layers = layers(self.inputs.common, self.item, self.clusters.index);
         let mut pairs: BTreeMap<PairContent, RoaringBitmap> = BTreeMap::new();
         let (mut checked, mut found, mut forbidden) = (BTreeMap::new(), Vec::new(), Vec::new());
@@ -313,8 +302,8 @@ impl One<'_> {
             let tables = self.tables(&rendering.meta, clusters, &layers);
             self.check(&rendering.meta, &tables, &mut found);
             self.confine(&rendering.meta, &tables, &mut forbidden);
-            for (variables, on) in tables {
-                *pairs.entry(PairContent { variant, variables }).or_default() |= on;
+            for (variables, members) in tables {
+                *pairs.entry(PairContent { variant, variables }).or_default() |= members;
             }
         }
         if !found.is_empty() || !forbidden.is_empty() {
@@ -327,14 +316,14 @@ impl One<'_> {
         let policy = policy.cloned().unwrap_or_else(RolloutPolicySpec::built_in);
         Ok(BundleGoals {
             pairs: pairs.into_iter().collect(),
-            guard: hub.tightened(&policy.guard),
+            guard: hub_guard.tightened(&policy.guard),
             policy: Arc::new(policy),
             path: self.recipe.path.clone(),
             checked,
         })
     }
 
-    /// The variant of a rendering, with the health checks that can be about its objects.
+    /// The digest of a rendering's variant after adding the health checks that can apply to its objects.
     fn checked(&self, rendering: &Rendering, checked: &mut BTreeMap<Digest, Checked>) -> Result<Digest, Vec<Defect>> {
         let checks = health::checks(self.item, self.inputs.common.health_checks(), &rendering.meta);
         let checks = checks.map_err(|defect| vec![defect])?;
@@ -347,7 +336,7 @@ impl One<'_> {
         Ok(digest)
     }
 
-    /// Clusters by the variables that they give the objects.
+    /// Groups clusters by the values of the variables that the objects use.
     fn tables(
         &self,
         meta: &VariantMeta,
@@ -372,7 +361,7 @@ impl One<'_> {
         tables
     }
 
-    /// Whether every table gives what the objects ask for, and names stay distinct.
+    /// Checks that each table has a valid value for every reference, and that object names stay unique.
     fn check(&self, meta: &VariantMeta, tables: &BTreeMap<Variables, RoaringBitmap>, found: &mut Vec<String>) {
         for (table, clusters) in tables {
             let cluster = clusters.min().and_then(|number| self.clusters.by_number.get(&number));
@@ -382,17 +371,17 @@ impl One<'_> {
                 more => format!(" and {more} more"),
             };
             let problems = problems(meta, table);
-            found.extend(problems.into_iter().map(|what| format!("cluster {cluster}{more}: {what}")));
+            found.extend(problems.into_iter().map(|problem| format!("cluster {cluster}{more}: {problem}")));
         }
     }
 
-    /// Whether the objects keep within what the source may do.
+    /// Checks the objects against the source's permissions.
     fn confine(&self, meta: &VariantMeta, tables: &BTreeMap<Variables, RoaringBitmap>, found: &mut Vec<String>) {
         let Some(may) = &self.inputs.catalog.may else { return };
-        // Where no name is bound, one look is enough for all tables.
+        // If no name contains a variable, all tables give the same result.
         let tables = tables.keys().take(if meta.binds_identities() { usize::MAX } else { 1 });
         for table in tables {
-            // What has no value is told already.
+            // Missing values have already been reported.
             found.extend(may.problems(meta, table).unwrap_or_default());
         }
         found.dedup();
@@ -402,9 +391,9 @@ impl One<'_> {
         let rest = found.len().saturating_sub(SPELLED_OUT_MAX);
         found.truncate(SPELLED_OUT_MAX);
         if rest > 0 {
-            found.push(format!("{rest} more of this kind"));
+            found.push(format!("and {rest} more similar defects"));
         }
-        found.into_iter().map(|what| self.item.defect(field, what)).collect()
+        found.into_iter().map(|problem| self.item.defect(field, problem)).collect()
     }
 }
 
@@ -432,16 +421,16 @@ fn problems(meta: &VariantMeta, table: &Variables) -> Vec<String> {
     found
 }
 
-/// What is wrong with the names that a table gives.
+/// Reports objects whose names collide after binding.
 fn names(meta: &VariantMeta, table: &Variables) -> Vec<String> {
     let identities = match meta.identities(table) {
         Ok(identities) => identities,
         Err(error) => return vec![error.to_string()],
     };
-    let mut seen = BTreeSet::new();
+    let mut visible = BTreeSet::new();
     identities
         .iter()
-        .filter(|identity| !seen.insert(*identity))
-        .map(|identity| format!("two objects become {identity} after binding"))
+        .filter(|identity| !visible.insert(*identity))
+        .map(|identity| format!("two objects are both named {identity} after variable substitution"))
         .collect()
 }

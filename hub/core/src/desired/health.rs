@@ -1,8 +1,7 @@
-//! Health checks: which of them go along with a bundle's objects.
+//! Selects the health checks to include in a bundle's variant.
 //!
-//! Only those that can be about an object of the bundle do, so that a change of one changes what
-//! the bundles concerned are told, and nothing else. They join a variant after its rendering: no
-//! change of a check renders anything.
+//! Only checks that can apply to one of its objects are included, so that editing a check updates only the affected
+//! bundles. They are added after rendering, so that editing a check renders nothing.
 
 use proto_model::{HealthCheck, limits};
 
@@ -10,8 +9,8 @@ use super::meta::VariantMeta;
 use crate::source::catalog::spec::{BundleSpec, HealthCheckSpec};
 use crate::source::catalog::{Declared, Defect};
 
-/// The checks of a bundle, the first that selects an object counts: its own in their order, then the
-/// fleet's, of which later ones come first.
+/// A bundle's checks in order of precedence: its own as listed, then the fleet's from last to first. Their titles are
+/// part of the variant's digest.
 pub(super) fn checks(
     item: &Declared<BundleSpec>,
     fleet: &[&Declared<HealthCheckSpec>],
@@ -23,13 +22,13 @@ pub(super) fn checks(
     let checks: Vec<HealthCheck> = own.chain(fleet).filter(|check| is_about_any(check, meta)).collect();
     let max = limits::HEALTH_CHECKS_PER_BUNDLE_MAX;
     if checks.len() > max {
-        let message = format!("{} health checks can be about its objects, more than {max}", checks.len());
+        let message = format!("{} health checks can apply to the bundle's objects; the limit is {max}", checks.len());
         return Err(item.defect("spec.health", message));
     }
     Ok(checks)
 }
 
-/// Whether a check can be about an object of a rendering.
+/// Whether a check can apply to an object of a rendering.
 #[must_use]
 pub fn is_used(check: &HealthCheckSpec, meta: &VariantMeta) -> bool {
     is_about_any(&told(check, String::new()), meta)
@@ -40,7 +39,7 @@ fn is_about_any(check: &HealthCheck, meta: &VariantMeta) -> bool {
     of_kind.into_iter().any(|object| check.may_select(&object.head()))
 }
 
-/// A check as spokes are told it.
+/// Converts a check to the form that spokes receive.
 fn told(check: &HealthCheckSpec, title: String) -> HealthCheck {
     HealthCheck {
         title,

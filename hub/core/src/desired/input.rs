@@ -1,4 +1,4 @@
-//! What one rendering is made from.
+//! Defines [`RenderInput`], which holds everything that determines one rendering.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,31 +12,27 @@ use super::lock::Origin;
 use super::patch::Patch;
 use crate::source::catalog::spec::Lookup;
 
-/// Rises whenever the same input would render to something else: then everything renders anew.
+/// Increase this whenever the same input would render differently. It invalidates all cached renderings.
 pub const RENDERER_VERSION: u32 = 6;
 
-/// What is to be rendered for one bundle, or for one combination of its target, overrides and
-/// early variables.
+/// The input for one combination of a bundle's target, overrides and early variables.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RenderInput {
-    /// Address: equal digests give equal renderings.
+    /// The cache key: equal digests give equal renderings.
     pub digest: Digest,
-    /// Full name of the bundle.
+    /// The bundle's full name.
     pub bundle: String,
-    /// Folder of the bundle, relative to the source's path; empty for its root.
+    /// The bundle's folder, relative to the source's path; empty for its root.
     pub path: String,
-    /// Every file that the rendering may read, by path; what is not listed is not there.
+    /// The only files that the rendering can read, sorted by path.
     pub files: Vec<InputFile>,
-    /// What shapes the rendering and the variant.
     pub settings: Settings,
-    /// What turns files into objects.
     pub how: How,
-    /// Kustomize patches, run over the objects in their order.
+    /// Kustomize patches, applied to the rendered objects in order.
     pub patches: Vec<Arc<Patch>>,
-    /// Values of the variables that the rendering itself needs: bound in Helm's values and in what
-    /// Kustomize's generators read, before any program sees them.
+    /// Values to substitute in Helm values and Kustomize generator inputs before the program runs.
     pub early: Variables,
-    /// The programs that its address speaks of.
+    /// The program versions that `digest` was computed with.
     pub tools: Tools,
     /// Set where this fills in the generated values of one cluster.
     pub instance: Option<Instance>,
@@ -73,7 +69,6 @@ impl RenderInput {
 /// A bundle that a chart's bundle depends on.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Provider {
-    /// Its full name.
     pub bundle: String,
     /// `None` while it has a defect.
     pub input: Option<Arc<RenderInput>>,
@@ -113,7 +108,6 @@ impl Additions {
 pub struct Subchart {
     /// The folder of the chart that declares it.
     pub parent: String,
-    /// Its archive.
     pub chart: Chart,
 }
 
@@ -124,7 +118,6 @@ pub struct Inflation {
     pub kustomization: String,
     /// The namespace of the release; `None` for the bundle's.
     pub namespace: Option<String>,
-    /// The chart and its values.
     pub helm: Helm,
 }
 
@@ -139,68 +132,59 @@ pub struct Base {
     pub digest: String,
 }
 
-/// A file that is read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InputFile {
-    /// Path, relative to the source's path.
+    /// Relative to the source's path.
     pub path: String,
-    /// Git's id of its content.
+    /// The Git blob id.
     pub id: String,
 }
 
-/// What turns files into objects.
+/// The engine that turns files into objects.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum How {
-    /// The files are the objects.
+    /// The files are plain manifests.
     #[default]
     Manifests,
-    /// `kustomize build` of a folder.
     Kustomize {
-        /// The folder with the kustomization, relative to the source's path; empty for its root.
+        /// The kustomization's folder, relative to the source's path; empty for its root.
         root: String,
     },
-    /// `helm template` of a chart.
     Helm(Box<Helm>),
 }
 
-/// What `helm template` is given.
+/// The inputs of `helm template`. Field names and order are part of the cache key.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Helm {
-    /// The chart.
     pub chart: Chart,
-    /// Name of the release.
     pub release: String,
-    /// Files with values, relative to the source's path; later ones win.
+    /// Relative to the source's path. Later files take precedence.
     pub values_files: Vec<String>,
-    /// Values over those of the files; later ones win, merged as Helm merges.
+    /// Merged over the files, in order, by Helm's rules.
     pub values: Vec<Map<String, Json>>,
-    /// What `lookup` in a template does.
     pub lookup: Lookup,
-    /// The Kubernetes version that the chart finds, `1.33` or `1.33.1`.
+    /// `1.33` or `1.33.1`.
     pub kube_version: String,
-    /// API versions that the chart finds beside those of that Kubernetes version.
+    /// API versions in addition to those that `kube_version` serves.
     pub api_versions: Vec<String>,
     /// Whether the bundle sets `lookup` itself, and so needs no note about it.
     pub is_lookup_explicit: bool,
-    /// Whether to leave out `crds/`.
     pub skip_crds: bool,
-    /// Whether to leave out hooks.
     pub skip_hooks: bool,
 }
 
-/// Where a chart lies.
+/// The location of a chart.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Chart {
-    /// A folder of the source, relative to its path; empty for its root.
+    /// A folder, relative to the source's path; empty for its root.
     Folder(String),
-    /// An archive from elsewhere.
+    /// An archive in a chart repository or registry.
     Archive {
-        /// Where it is fetched.
         origin: Box<Origin>,
-        /// Name of the credentials to fetch it with. They shape no byte of what is rendered.
+        /// The name of the credentials. Not serialized, because they do not affect the output.
         #[serde(skip)]
         credentials: Option<String>,
-        /// SHA-256 of its bytes, as the source's `drover.lock` pins it.
+        /// The archive's SHA-256, as pinned in `drover.lock`.
         digest: Digest,
     },
 }

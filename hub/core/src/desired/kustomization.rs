@@ -1,6 +1,5 @@
-//! Which files a kustomization reads, worked out before anything runs: the graph of its folders
-//! and every file that they name. What is missing, lies elsewhere or would run a program is a
-//! defect with its line.
+//! Finds the files that a kustomization reads, transitively and without running Kustomize. References that are missing,
+//! remote and unpinned, or would run a program are reported as defects with their line.
 
 mod helm_charts;
 
@@ -17,16 +16,16 @@ use crate::source::catalog::Defect;
 use crate::source::tree::Snapshot;
 use crate::source::yaml::{self, Data, Node};
 
-/// The names that a kustomization can have.
+/// The file names that Kustomize accepts.
 pub(super) const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 
-/// What a kustomization is made of.
+/// Everything that a kustomization transitively references.
 #[derive(Debug, Default)]
 pub(super) struct Closure {
     pub(super) files: Vec<InputFile>,
     /// Variables that its generators need.
     pub(super) needs: BTreeSet<Need>,
-    /// Content to read before this can be told whole.
+    /// Files whose content must be read before the result is complete.
     pub(super) asks: BTreeSet<String>,
     pub(super) defects: Vec<Defect>,
     pub(super) additions: Additions,
@@ -34,7 +33,6 @@ pub(super) struct Closure {
     pub(super) looked: usize,
 }
 
-/// What the kustomization in a folder reads.
 pub(super) fn closure(root: &str, snapshot: &Snapshot, listed: &Listed) -> Closure {
     let reader = Reader::new(snapshot);
     let mut walk = Walk {
@@ -66,15 +64,15 @@ struct Walk<'a> {
     needs: BTreeSet<Need>,
     done: BTreeSet<String>,
     way: Vec<String>,
-    /// The `namespace` of the nearest kustomization on the way that has one.
+    /// The `namespace` of the closest enclosing kustomization that sets one.
     namespace: Option<String>,
-    /// The length of `way` at that kustomization.
+    /// The length of `stack` at that kustomization.
     namespace_depth: usize,
     /// Folders whose charts take their namespace from further up. Each chart is rendered for one namespace only.
     inheriting: BTreeMap<String, Option<String>>,
 }
 
-/// Where something is named: the kustomization, its folder, the line.
+/// The location of a reference in a kustomization.
 #[derive(Clone, Copy)]
 struct Place<'p> {
     file: &'p str,
@@ -82,7 +80,7 @@ struct Place<'p> {
     line: u32,
 }
 
-/// What an entry may be.
+/// The kinds of path that a field accepts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum May {
     File,
@@ -92,25 +90,25 @@ enum May {
 
 impl Walk<'_> {
     fn folder(&mut self, folder: &str, from: Option<Place<'_>>) {
-        if let Some(place) = from.filter(|_| self.way.iter().any(|one| one == folder)) {
-            let circle = self.way.iter().map(|one| shown(one)).collect::<Vec<_>>().join(" → ");
-            let message = format!("kustomizations go in a circle: {circle} → {}", shown(folder));
-            return self.reader.defect(place.file, place.line, &message);
+        if let Some(location) = from.filter(|_| self.way.iter().any(|one| one == folder)) {
+            let cycle = self.way.iter().map(|one| shown(one)).collect::<Vec<_>>().join(" → ");
+            let message = format!("kustomization cycle: {cycle} → {}", shown(folder));
+            return self.reader.defect(location.file, location.line, &message);
         }
-        // Each level is one of our own stack, and of Kustomize's.
+        // Each level uses stack space, both here and in Kustomize.
         if self.way.len() >= limits::KUSTOMIZATION_DEPTH_MAX {
             let max = limits::KUSTOMIZATION_DEPTH_MAX;
-            let message = format!("{} is a base of bases, more than {max} deep; flatten them", shown(folder));
-            let (file, line) = from.map_or((folder, 0), |place| (place.file, place.line));
+            let message = format!("base {} is nested more than {max} deep; flatten the bases", shown(folder));
+            let (file, line) = from.map_or((folder, 0), |location| (location.file, location.line));
             return self.reader.defect(file, line, &message);
         }
-        if let Some(place) = from
+        if let Some(location) = from
             && let Some(first) = self.inheriting.get(folder)
         {
             if *first != self.namespace {
                 let message =
                     format!("the helmCharts of {} would get two namespaces; use one bundle for each", shown(folder));
-                self.reader.defect(place.file, place.line, &message);
+                self.reader.defect(location.file, location.line, &message);
             }
             self.inherit_namespace();
         }
@@ -119,7 +117,7 @@ impl Walk<'_> {
         }
         if self.done.len() > limits::KUSTOMIZATION_FOLDERS_MAX {
             let max = limits::KUSTOMIZATION_FOLDERS_MAX;
-            let message = format!("is made of more than {max} folders; split the bundle");
+            let message = format!("the kustomization includes more than {max} folders; split the bundle");
             return self.reader.defect(folder, 0, &message);
         }
         let at = |name: &&str| join(folder, name).filter(|path| self.reader.found(path) == Found::File);
@@ -128,11 +126,14 @@ impl Walk<'_> {
             [file] => file.clone(),
             [] => {
                 let message = format!("folder {} has no kustomization.yaml", shown(folder));
-                let (file, line) = from.map_or((folder, 0), |place| (place.file, place.line));
+                let (file, line) = from.map_or((folder, 0), |location| (location.file, location.line));
                 return self.reader.defect(file, line, &message);
             }
             [first, second, ..] => {
-                let message = format!("{first} stands beside it: kustomize takes only one; remove one of them");
+                let message = format!(
+                    "the folder also has {first}, and Kustomize accepts only one kustomization file; remove one \
+                     of them"
+                );
                 return self.reader.defect(second, 0, &message);
             }
         };
@@ -143,7 +144,7 @@ impl Walk<'_> {
             Ok(documents) => {
                 let mut roots = documents.into_iter().filter(|one| !one.root.is_null());
                 let Some(first) = roots.next() else {
-                    return self.reader.defect(&file, 0, "is empty; write at least `resources: []`");
+                    return self.reader.defect(&file, 0, "the kustomization is empty; write at least `resources: []`");
                 };
                 self.way.push(folder.to_owned());
                 let outer = (self.namespace.clone(), self.namespace_depth);
@@ -165,7 +166,7 @@ impl Walk<'_> {
 
     fn kustomization(&mut self, file: &str, folder: &str, root: &Node) {
         let at = |line| Place { file, folder, line };
-        for (field, may) in [
+        for (field, accepts) in [
             ("resources", May::Both),
             ("bases", May::Folder),
             ("components", May::Folder),
@@ -174,7 +175,7 @@ impl Walk<'_> {
         ] {
             for entry in root.list(field) {
                 if let Some(path) = entry.text() {
-                    self.entry(at(entry.line), path, may);
+                    self.entry(at(entry.line), path, accepts);
                 }
             }
         }
@@ -202,10 +203,10 @@ impl Walk<'_> {
     }
 
     /// Follows a URL to the copy that `drover lock` stored.
-    fn remote(&mut self, place: Place<'_>, url: &str, may: May) {
+    fn remote(&mut self, location: Place<'_>, url: &str, accepts: May) {
         let RemoteBase { folder, path, .. } = match RemoteBase::parse(url) {
             Ok(base) => base,
-            Err(message) => return self.reader.defect(place.file, place.line, message),
+            Err(message) => return self.reader.defect(location.file, location.line, message),
         };
         self.reader.remotes.bases.insert(url.to_owned());
         let digest = self.reader.lock().bases.get(url).map(|locked| locked.digest.clone());
@@ -213,73 +214,75 @@ impl Walk<'_> {
         let (Some(digest), Some(target)) = (digest, target) else {
             let message =
                 format!("{url} is remote and not pinned; run `drover lock`, and commit drover.lock and drover.vendor");
-            return self.reader.defect(place.file, place.line, &message);
+            return self.reader.defect(location.file, location.line, &message);
         };
         if !self.reader.take_folder(&folder) {
             return self.reader.defect(
-                place.file,
-                place.line,
+                location.file,
+                location.line,
                 "the remote bases have too many files; split the bundle",
             );
         }
-        self.entry(Place { folder: "", ..place }, &target, may);
+        self.entry(Place { folder: "", ..location }, &target, accepts);
         self.reader.additions.bases.insert(url.to_owned(), Base { folder, target, digest });
     }
 
-    /// A path in a list of a kustomization.
-    fn entry(&mut self, place: Place<'_>, path: &str, may: May) {
-        let target = join(place.folder, path);
+    /// Follows one path in a kustomization.
+    fn entry(&mut self, location: Place<'_>, path: &str, accepts: May) {
+        let target = join(location.folder, path);
         let found = target.as_deref().map_or(Found::Nothing, |target| self.reader.found(target));
-        let refuse = |walk: &mut Self, message: &str| walk.reader.defect(place.file, place.line, message);
+        let reject = |walk: &mut Self, message: &str| walk.reader.defect(location.file, location.line, message);
         match (target, found) {
-            (Some(target), Found::File) if may != May::Folder => self.reader.take(&target),
-            (Some(target), Found::Folder) if may != May::File => self.folder(&target, Some(place)),
-            (_, Found::File) => refuse(self, &format!("{path} is a file, and a folder is asked for here")),
-            (_, Found::Folder) => refuse(self, &format!("{path} is a folder, and a file is asked for here")),
+            (Some(target), Found::File) if accepts != May::Folder => self.reader.take(&target),
+            (Some(target), Found::Folder) if accepts != May::File => self.folder(&target, Some(location)),
+            (_, Found::File) => reject(self, &format!("{path} is a file, but this field needs a folder")),
+            (_, Found::Folder) => reject(self, &format!("{path} is a folder, but this field needs a file")),
             (_, Found::Link) => {
-                refuse(self, &format!("{path} is or lies below a symbolic link, which is not followed"));
+                reject(self, &format!("{path} goes through a symbolic link, which Drover does not follow"));
             }
             (_, Found::Submodule) => {
-                refuse(self, &format!("{path} lies in a submodule, which is not read: copy what it holds"));
+                reject(
+                    self,
+                    &format!("{path} is in a Git submodule, which Drover does not read; copy the files instead"),
+                );
             }
-            (_, Found::Nothing) if is_remote(path) => self.remote(place, path, may),
-            (None, Found::Nothing) => refuse(self, &format!("{path} leads out of the source")),
-            (Some(_), Found::Nothing) => refuse(self, &format!("{path} does not exist")),
+            (_, Found::Nothing) if is_remote(path) => self.remote(location, path, accepts),
+            (None, Found::Nothing) => reject(self, &format!("{path} is outside the source")),
+            (Some(_), Found::Nothing) => reject(self, &format!("{path} does not exist")),
         }
     }
 
-    /// Kustomize takes a path or the document itself here.
-    fn file_or_inline(&mut self, place: Place<'_>, text: &str, field: &str) {
+    /// Kustomize accepts either a path or an inline document here.
+    fn file_or_inline(&mut self, location: Place<'_>, text: &str, field: &str) {
         let is_plugin = field != "patchesStrategicMerge";
         if text.contains('\n') || text.contains(": ") || text.trim_start().starts_with('{') {
             if is_plugin {
-                self.plugin(place, text.as_bytes());
+                self.plugin(location, text.as_bytes());
             }
             return;
         }
-        self.entry(place, text, if is_plugin { May::Both } else { May::File });
-        let Some(target) = join(place.folder, text).filter(|_| is_plugin) else { return };
+        self.entry(location, text, if is_plugin { May::Both } else { May::File });
+        let Some(target) = join(location.folder, text).filter(|_| is_plugin) else { return };
         if self.reader.found(&target) == Found::File
             && let Some(bytes) = self.reader.content(&target)
         {
-            let folder = place.folder;
+            let folder = location.folder;
             self.plugin(Place { file: &target, folder, line: 0 }, &bytes);
         }
     }
 
-    /// The configuration of a generator or transformer: it may read files, and it must not run
-    /// programs.
-    fn plugin(&mut self, place: Place<'_>, bytes: &[u8]) {
-        // Kustomize says what is wrong with a document that cannot be read.
+    /// Checks the configuration of a generator or transformer. It may read files, but must not run programs.
+    fn plugin(&mut self, location: Place<'_>, bytes: &[u8]) {
+        // Unreadable documents are left for Kustomize to report.
         for document in yaml::read(bytes).unwrap_or_default() {
             let annotations = document.root.at(["metadata", "annotations"]);
             for name in ["config.kubernetes.io/function", "config.k8s.io/function"] {
                 if annotations.is_some_and(|all| all.get(name).is_some()) {
-                    let line = place.line.max(document.line);
+                    let line = location.line.max(document.line);
                     self.reader.defect(
-                        place.file,
+                        location.file,
                         line,
-                        "would run a program or a container, which is not carried out",
+                        "the plugin would run a program or container, which Drover does not allow",
                     );
                 }
             }
@@ -289,7 +292,7 @@ impl Walk<'_> {
                 let items = if let Data::List(items) = &node.data { items.as_slice() } else { items };
                 for text in items.iter().filter_map(Node::text) {
                     let path = text.split_once('=').map_or(text, |(_, path)| path);
-                    if let Some(target) = join(place.folder, path) {
+                    if let Some(target) = join(location.folder, path) {
                         self.reader.take(&target);
                     }
                 }
@@ -297,13 +300,13 @@ impl Walk<'_> {
         }
     }
 
-    fn generators(&mut self, place: Place<'_>, root: &Node) {
+    fn generators(&mut self, location: Place<'_>, root: &Node) {
         let json: Json = root.to_json();
         match early_binding::generator_needs(&json, self.listed) {
             // Flux substitutes after the build, where `substitute: disabled` is visible.
             _ if bind::is_flux(self.listed) => {}
             Ok(needs) => self.needs.extend(needs),
-            Err(message) => self.reader.defect(place.file, 0, &message),
+            Err(message) => self.reader.defect(location.file, 0, &message),
         }
         for field in ["configMapGenerator", "secretGenerator"] {
             for one in root.list(field) {
@@ -312,20 +315,20 @@ impl Walk<'_> {
                 for (entry, is_named) in files.chain(envs) {
                     let Some(text) = entry.text() else { continue };
                     let path = if is_named { text.split_once('=').map_or(text, |(_, path)| path) } else { text };
-                    self.generated(Place { line: entry.line, ..place }, path);
+                    self.generated(Place { line: entry.line, ..location }, path);
                 }
             }
         }
     }
 
-    /// A file that a generator reads.
-    fn generated(&mut self, place: Place<'_>, path: &str) {
-        self.entry(place, path, May::File);
-        let Some(target) = join(place.folder, path) else { return };
+    /// Follows a file that a generator reads.
+    fn generated(&mut self, location: Place<'_>, path: &str) {
+        self.entry(location, path, May::File);
+        let Some(target) = join(location.folder, path) else { return };
         if self.listed.is_empty() || bind::is_flux(self.listed) || self.reader.found(&target) != Found::File {
             return;
         }
-        // What is no text has no variables.
+        // Binary files have no variables.
         if let Some(bytes) = self.reader.content(&target)
             && let Ok(text) = std::str::from_utf8(&bytes)
         {
@@ -341,7 +344,7 @@ fn shown(folder: &str) -> &str {
     if folder.is_empty() { "." } else { folder }
 }
 
-/// What Kustomize would fetch: URLs and the short forms of Git hosts.
+/// Whether Kustomize would fetch a path: a URL, or the short form of a Git host.
 fn is_remote(path: &str) -> bool {
     path.contains("://")
         || path.contains("?ref=")

@@ -1,5 +1,5 @@
-//! `drover.lock`: which bytes a chart's name and version mean. It lies in Git beside what uses it,
-//! so that one commit always means one content.
+//! Reads and writes `drover.lock`, which pins remote charts and Kustomize bases to digests. It is committed with the
+//! source, so that a commit always renders the same content.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
@@ -17,10 +17,10 @@ const API_VERSION: &str = "drover.dev/v1alpha1";
 const API_VERSION_2: &str = "drover.dev/v1alpha2";
 const KIND: &str = "Lock";
 
-/// Charts that are taken from elsewhere, pinned.
+/// The content of `drover.lock`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lock {
-    /// In the order of the file.
+    /// In file order.
     pub charts: Vec<Locked>,
     /// Remote Kustomize bases, by URL.
     pub bases: BTreeMap<String, LockedBase>,
@@ -37,7 +37,7 @@ pub struct LockedBase {
     pub digest: String,
 }
 
-/// Where a chart comes from.
+/// The remote location of a chart.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Origin {
@@ -47,16 +47,14 @@ pub struct Origin {
     /// A folder of an OCI registry, `oci://…`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oci: Option<String>,
-    /// Name of the chart.
     pub chart: String,
     /// Its version, or a range for a chart dependency or an entry of `helmCharts`.
     pub version: String,
 }
 
-/// One chart and the bytes that it means.
+/// A chart pinned to a digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Locked {
-    /// Where it comes from.
     pub origin: Origin,
     /// SHA-256 of the archive.
     pub digest: Digest,
@@ -74,7 +72,7 @@ struct File {
     bases: BTreeMap<String, LockedBase>,
 }
 
-// `deny_unknown_fields` and `flatten` do not go together.
+// Repeats the fields of `Origin`, because `deny_unknown_fields` does not work with `flatten`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Entry {
@@ -91,15 +89,13 @@ struct Entry {
 
 impl Origin {
     /// The origin of a chart dependency or of an entry of `helmCharts`. An empty version means the newest.
-    ///
-    /// # Errors
-    /// The URL or the name is not allowed.
     pub(super) fn in_repository(url: &str, chart: &str, version: &str) -> Result<Self, &'static str> {
         let (repo, oci) = if url.starts_with("oci://") { (None, Some(url.into())) } else { (Some(url.into()), None) };
         // A bundle's own chart needs an exact version; every other rule applies here too.
         let spec = HelmSpec { repo, oci, chart: chart.into(), version: Some("0".into()), ..HelmSpec::default() };
         let origin = Self::of(&spec).ok().flatten();
-        let origin = origin.ok_or("needs a chart name and an https:// or oci:// repository URL without a login")?;
+        let origin =
+            origin.ok_or("the chart needs a name and an https:// or oci:// repository URL without credentials")?;
         Ok(Self {
             version: if version.is_empty() { "*".into() } else { version.replace(char::is_control, " ") },
             ..origin
@@ -112,56 +108,58 @@ impl Origin {
         self.repo.as_deref().or(self.oci.as_deref()).unwrap_or_default()
     }
 
-    /// Where a bundle takes its chart from; `None` where it lies in the source itself.
-    ///
-    /// # Errors
-    /// The field that is missing or wrong, below `spec.render.helm`, and what to do.
+    /// The origin of a bundle's chart; `None` if the chart is stored in the source. An error names the field below
+    /// `spec.render.helm`.
     pub fn of(spec: &HelmSpec) -> Result<Option<Self>, (&'static str, String)> {
         let (repo, oci) = (spec.repo.clone(), spec.oci.clone());
         match (&repo, &oci) {
             (None, None) => {
                 return match (&spec.version, &spec.credentials) {
-                    (Some(_), _) => {
-                        Err(("version", "version goes with repo or oci; a chart in Git has its own".into()))
-                    }
+                    (Some(_), _) => Err((
+                        "version",
+                        "version requires repo or oci; a chart in Git takes its version from Chart.yaml".into(),
+                    )),
                     (None, Some(_)) => {
-                        Err(("credentials", "credentials go with repo or oci; a chart in Git needs none".into()))
+                        Err(("credentials", "credentials requires repo or oci; a chart in Git needs none".into()))
                     }
                     (None, None) => Ok(None),
                 };
             }
-            (Some(_), Some(_)) => return Err(("oci", "repo and oci exclude each other".into())),
+            (Some(_), Some(_)) => return Err(("oci", "set only one of repo and oci".into())),
             (Some(url), None) if !is_safe(url, &["https://", "http://127.0.0.1:", "http://localhost:"]) => {
-                return Err(("repo", format!("{url:?} is no https URL without a user")));
+                return Err(("repo", format!("repo {url:?} must be an https:// URL without credentials")));
             }
             (None, Some(url)) if !is_safe(url, &["oci://"]) => {
-                return Err(("oci", format!("{url:?} is no oci:// URL without a user")));
+                return Err(("oci", format!("oci {url:?} must be an oci:// URL without credentials")));
             }
             _ => {}
         }
         let is_name = |text: &str| {
-            let good = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-            !text.is_empty() && text.bytes().all(good) && !text.starts_with(['.', '-'])
+            let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+            !text.is_empty() && text.bytes().all(is_allowed) && !text.starts_with(['.', '-'])
         };
         if !is_name(&spec.chart) {
-            return Err(("chart", format!("{:?} is no name of a chart in that place", spec.chart)));
+            return Err((
+                "chart",
+                format!("{:?} is not a valid chart name; with repo or oci, give the name and not a path", spec.chart),
+            ));
         }
         let is_exact = |text: &str| {
             text.starts_with(|first: char| first.is_ascii_digit() || first == 'v')
                 && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-+.".contains(&byte))
         };
         match spec.version.as_deref() {
-            None => Err(("version", "needs the chart's exact version".into())),
+            None => Err(("version", "version is required with repo or oci; set the chart's exact version".into())),
             Some(version) if !is_exact(version) => {
-                Err(("version", format!("{version:?} is no exact version; ranges are not followed, write one out")))
+                Err(("version", format!("{version:?} is not an exact version; ranges are not supported here")))
             }
             Some(version) => Ok(Some(Self { repo, oci, chart: spec.chart.clone(), version: version.into() })),
         }
     }
 
-    /// Whether it lies on the machine that fetches it, or on the link that the machine alone is on. There
-    /// listens what trusts whoever can reach it, so that nobody may have the hub ask who only writes to a
-    /// repository. What stands for a number and is none counts, too: some resolvers take it for one.
+    /// Whether the host is a loopback or link-local address. Services there tend to trust any caller, so write access
+    /// to a repository must not be enough to make the hub call them. Malformed numeric hosts also count, because some
+    /// resolvers read them as addresses.
     #[must_use]
     pub fn is_of_this_machine(&self) -> bool {
         let host = self.host();
@@ -175,7 +173,7 @@ impl Origin {
         }
     }
 
-    /// The host that it lies on, in lower case, without a port.
+    /// The host in lower case, without the port.
     #[must_use]
     pub fn host(&self) -> String {
         let url = self.url();
@@ -188,11 +186,11 @@ impl Origin {
         host.trim_end_matches('.').to_ascii_lowercase()
     }
 
-    /// It in words, for people.
+    /// Describes the chart for messages.
     #[must_use]
     pub fn words(&self) -> String {
-        let place = self.url();
-        format!("chart {} {} of {place}", self.chart, self.version)
+        let url = self.url();
+        format!("chart {} {} from {url}", self.chart, self.version)
     }
 }
 
@@ -204,23 +202,24 @@ fn is_safe(url: &str, schemes: &[&str]) -> bool {
 }
 
 impl Lock {
-    /// Reads a lock file.
-    ///
-    /// # Errors
-    /// Line and what is wrong there.
+    /// Parses a lock file. An error has the line and the message.
     pub fn read(bytes: &[u8]) -> Result<Self, (u32, String)> {
         let documents = yaml::read(bytes).map_err(|error| (error.line, error.message))?;
         let mut roots = documents.into_iter().filter(|one| !one.root.is_null());
         let Some(first) = roots.next() else { return Ok(Self::default()) };
         let file: File = yaml::from_node(&first.root).map_err(|error| (error.line, error.message))?;
         if ![API_VERSION, API_VERSION_2].contains(&&*file.api_version) || file.kind != KIND {
-            return Err((1, format!("is no lock of this version; `drover lock` writes {API_VERSION} {KIND}")));
+            return Err((
+                1,
+                format!("unsupported apiVersion or kind of the lock file; `drover lock` writes {API_VERSION} {KIND}"),
+            ));
         }
         let read = |(at, entry): (usize, Entry)| {
             let line = first.root.line_at(["charts", &at.to_string()]);
             let digest = entry.digest.strip_prefix("sha256:").and_then(|hex| hex.parse().ok());
-            let digest =
-                digest.ok_or_else(|| (line, "digest is no sha256:… of 64 digits; run `drover lock`".into()))?;
+            let digest = digest.ok_or_else(|| {
+                (line, "digest must be `sha256:` followed by 64 hex digits; run `drover lock`".into())
+            })?;
             let Entry { repo, oci, chart, version, resolved, .. } = entry;
             Ok(Locked { origin: Origin { repo, oci, chart, version }, digest, resolved })
         };
@@ -228,7 +227,7 @@ impl Lock {
         Ok(Self { charts, bases: file.bases })
     }
 
-    /// The bytes of the file, one chart a line, in order.
+    /// Serializes the lock with one chart per line, sorted.
     #[must_use]
     pub fn write(&self) -> String {
         let mut charts = self.charts.clone();
@@ -243,7 +242,7 @@ impl Lock {
         for Locked { origin: Origin { repo, oci, chart, version }, digest, resolved } in charts {
             let digest = format!("sha256:{digest}");
             let entry = Entry { repo, oci, chart, version, digest, resolved };
-            // Writing plain maps to memory has no way to fail. JSON is YAML.
+            // Serializing plain maps cannot fail, and JSON is valid YAML.
             text += &format!("- {}\n", serde_json::to_string(&entry).unwrap_or_default());
         }
         if !self.bases.is_empty() {
@@ -255,7 +254,6 @@ impl Lock {
         text
     }
 
-    /// What a chart is pinned to.
     #[must_use]
     pub fn digest(&self, origin: &Origin) -> Option<Digest> {
         self.charts.iter().find(|locked| locked.origin == *origin).map(|locked| locked.digest)
@@ -273,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again_in_order() {
+    fn round_trips_in_sorted_order() {
         let origin = |chart: &str| {
             let text = format!(r#"{{"repo":"https://charts.example.com","chart":"{chart}","version":"1.2.3"}}"#);
             Origin::of(&spec(&text)).unwrap().unwrap()
@@ -290,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_lock_names_its_line() {
+    fn reports_line_of_invalid_digest() {
         let text =
             "apiVersion: drover.dev/v1alpha1\nkind: Lock\ncharts:\n- {repo: r, chart: c, version: '1', digest: x}\n";
         assert_eq!(Lock::read(text.as_bytes()).unwrap_err().0, 4);
@@ -298,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_on_this_machine_is_told() {
+    fn detects_loopback_and_link_local_hosts() {
         let of = |repo: Option<&str>, oci: Option<&str>| {
             let (repo, oci) = (repo.map(str::to_owned), oci.map(str::to_owned));
             Origin { repo, oci, chart: "c".into(), version: "1".into() }.is_of_this_machine()
@@ -329,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn only_exact_versions_from_safe_places() {
+    fn requires_exact_version_and_safe_url() {
         let field = |text: &str| Origin::of(&spec(text)).unwrap_err().0;
         assert_eq!(Origin::of(&spec(r#"{"chart":"./chart"}"#)), Ok(None));
         assert_eq!(field(r#"{"chart":"c","version":"1"}"#), "version");

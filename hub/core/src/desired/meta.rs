@@ -1,4 +1,5 @@
-//! What of a variant's objects can be told without their bodies: identities and used variables.
+//! Metadata about a variant's objects, such as their identities and variables, so that planning does not need their
+//! bodies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,39 +11,34 @@ use proto_model::variant::{BASELINE_APPLY_RULES, Binds, Dependency, OnRemoval};
 use proto_model::{Digest, HealthCheck, Identity, Object, Settings, Variables, Variant, Wishes};
 use serde_json::{Value as Json, json};
 
-use crate::source::kind_scope;
 use crate::planner::guard::Identities;
+use crate::source::kind_scope;
 
-/// What of a variant's objects can be told without their bodies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VariantMeta {
     /// The variables that the bundle binds.
     pub binds: BTreeMap<String, Binds>,
-    /// What happens to the objects when the bundle goes away.
     pub on_removal: OnRemoval,
-    /// Bundles that must be there first.
+    /// Bundles that must be ready first.
     pub depends_on: Vec<Dependency>,
     /// The apply rules that a spoke must support.
     pub apply_rules: u32,
-    /// The objects, in the order of the variant.
+    /// In the variant's order.
     pub objects: Vec<ObjectMeta>,
 }
 
-/// One object of a variant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectMeta {
-    /// Its digest.
     pub digest: Digest,
-    /// Its identity before binding. One without a namespace, of a kind that is not known to be of
-    /// the cluster's scope, counts as lying in the bundle's namespace: the spoke puts it there.
+    /// The identity before binding. An object without a namespace gets the bundle's, as the spoke will do, unless its
+    /// kind is known to be cluster-scoped.
     pub identity: Identity,
-    /// Its API version, as its manifest writes it.
     pub api_version: String,
-    /// Its labels before binding.
+    /// The labels before binding.
     pub labels: BTreeMap<String, String>,
-    /// The variables that it uses.
+    /// Its references to variables.
     pub uses: BTreeSet<Use>,
-    /// What it asks of whoever applies and removes it.
+    /// The apply and prune options from its annotations.
     pub wishes: Wishes,
     /// Whether it is a hook that runs only when its bundle is removed.
     pub is_delete_hook: bool,
@@ -50,33 +46,22 @@ pub struct ObjectMeta {
     pub is_template: bool,
 }
 
-/// Why nothing can be told of an object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetaError {
-    /// It is no object.
+    /// The manifest is not a valid object.
     #[error("object {digest:?} {bad}")]
-    Object {
-        /// Which.
-        digest: Digest,
-        /// Why.
-        bad: BadObject,
-    },
-    /// A variable stands where it may not.
+    Object { digest: Digest, bad: BadObject },
+    /// A variable is used where it is not allowed.
     #[error(transparent)]
     Bind(#[from] BindError),
 }
 
 impl VariantMeta {
-    /// From the objects of a variant, in its order.
-    ///
-    /// # Errors
-    /// An object is none, or uses a variable where it may not.
     pub fn of<'a>(settings: &Settings, objects: impl IntoIterator<Item = &'a Object>) -> Result<Self, MetaError> {
         let objects = objects.into_iter().map(|object| ObjectMeta::of(settings, object)).collect::<Result<_, _>>()?;
         Ok(Self::new(settings, objects))
     }
 
-    /// From what can be told of the objects, in the variant's order.
     #[must_use]
     pub fn new(settings: &Settings, objects: Vec<ObjectMeta>) -> Self {
         let required = objects.iter().map(ObjectMeta::required_rules);
@@ -89,8 +74,8 @@ impl VariantMeta {
         }
     }
 
-    /// The variant of these objects: the settings of their bundle, with the health checks that can be about them, and
-    /// the rules of applying that they need. A spoke that does not know those refuses it.
+    /// Builds the variant from the bundle's settings and health checks. It names the apply rules that the objects need,
+    /// so that an older spoke rejects it.
     #[must_use]
     pub fn variant(&self, settings: &Settings, health: Vec<HealthCheck>) -> Variant {
         let apply_rules = self.apply_rules;
@@ -110,25 +95,19 @@ impl VariantMeta {
         self.objects.iter().any(ObjectMeta::binds_identity)
     }
 
-    /// The identities of the objects after binding, in their order.
-    ///
-    /// # Errors
-    /// A variable that is part of a name has no value.
+    /// The identities after binding, in order. Fails if a variable in a name has no value.
     pub fn identities(&self, variables: &Variables) -> Result<Vec<Identity>, BindError> {
         self.objects.iter().map(|object| object.bound(variables, &self.binds)).collect()
     }
 
-    /// The same with what becomes of each, for what moves would take away.
-    ///
-    /// # Errors
-    /// A variable that is part of a name has no value.
+    /// Like [`Self::identities`], with each object's prune policy, for the deletion guard.
     pub fn removals(&self, variables: &Variables) -> Result<Identities, BindError> {
         let prunes = self.objects.iter().map(|object| object.wishes.prune);
         let objects = self.identities(variables)?.into_iter().zip(prunes).collect();
         Ok(Identities { objects, orphans: self.on_removal == OnRemoval::Orphan })
     }
 
-    /// Whether a table has a value for all of them.
+    /// Whether `variables` has a value for every variable that the objects use.
     #[must_use]
     pub fn fits(&self, variables: &Variables) -> bool {
         self.used().into_iter().all(|name| variables.0.contains_key(name))
@@ -142,10 +121,6 @@ impl VariantMeta {
 }
 
 impl ObjectMeta {
-    /// From an object and the settings of its variant.
-    ///
-    /// # Errors
-    /// It is none, or uses a variable where it may not.
     pub fn of(settings: &Settings, object: &Object) -> Result<Self, MetaError> {
         let manifest = object.manifest();
         let digest = object.digest;
@@ -156,7 +131,7 @@ impl ObjectMeta {
         let labels = manifest.pointer("/metadata/labels").and_then(Json::as_object).into_iter().flatten();
         let labels = labels.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect();
         let api_version = manifest.get("apiVersion").and_then(Json::as_str).unwrap_or_default().to_owned();
-        // What can't be read was a defect of the rendering.
+        // Invalid annotations were already reported as defects of the rendering.
         let wishes = Wishes::read_live(&manifest);
         let is_delete_hook = Hook::of(&manifest).is_some_and(Hook::is_delete_only);
         let is_template = annotation(&manifest, GENERATED) == Some(TEMPLATE);
@@ -171,7 +146,7 @@ impl ObjectMeta {
         if self.wishes == Wishes::default() { 0 } else { BASELINE_APPLY_RULES }
     }
 
-    /// What of its manifest health checks select by.
+    /// A manifest with only the fields that health checks select on.
     pub(super) fn head(&self) -> Json {
         let Identity { kind, name, .. } = &self.identity;
         json!({
@@ -189,7 +164,7 @@ impl ObjectMeta {
         if !self.binds_identity() {
             return Ok(self.identity.clone());
         }
-        // Names bind in one place, `proto_model::bind`: it is given as much as it looks at.
+        // Binding has one implementation, `proto_model::bind`, so pass it a minimal manifest.
         let Identity { kind, namespace, name } = &self.identity;
         let template = json!({
             "apiVersion": if kind.group.is_empty() { "v1".into() } else { format!("{}/v1", kind.group) },
@@ -217,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_bind_and_missing_namespaces_are_filled() {
+    fn binds_names_and_fills_missing_namespaces() {
         let settings = Settings {
             namespace: Some("shop".into()),
             binds: [("tenant".to_owned(), Binds { identity: true, flux: false })].into(),

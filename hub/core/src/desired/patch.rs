@@ -1,4 +1,4 @@
-//! Kustomize patches of a bundle and its overrides, with the files that they name put in.
+//! Loads the Kustomize patches of a bundle and its overrides, inlining the patch files that they name.
 
 use std::sync::Arc;
 
@@ -8,23 +8,20 @@ use serde_json::Value as Json;
 use super::paths::{Found, Reader, join};
 use super::recipe::{Made, Maker};
 
-/// A patch over what was rendered, shared by all combinations that it is part of.
+/// A patch for the rendered objects, shared by all combinations that use it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Patch {
     /// The file that declares it, relative to the source's path.
     pub file: String,
-    /// The line where it is declared, from 1.
     pub line: u32,
-    /// What it is called: `spec.patches.0`, with the file that it names.
+    /// For messages: the field, such as `spec.patches.0`, and the patch file if there is one.
     pub name: String,
-    /// As it is written in a kustomization, with `patch` in place of `path`.
+    /// A kustomization's patch entry, with `path` replaced by `patch`.
     pub content: Json,
-    /// Digest of its content.
     pub(super) digest: Digest,
 }
 
 impl Patch {
-    /// A patch that is declared at a place.
     #[must_use]
     pub fn new(file: &str, line: u32, name: &str, content: Json) -> Self {
         let digest = Digest::of_json(&content);
@@ -32,8 +29,8 @@ impl Patch {
     }
 }
 
-/// What the patches of one bundle took so far. A file counts as often as it is named, since the
-/// program is given it as often.
+/// Enforces the limits on one bundle's patches. A file counts once per reference, because Kustomize receives that many
+/// copies.
 #[derive(Debug, Default)]
 pub(super) struct Room {
     patches: usize,
@@ -51,8 +48,8 @@ impl Room {
         self.bytes = self.bytes.saturating_add(bytes);
         if self.is_full() {
             return Err(format!(
-                "the bundle has more than {patches_max} patches or {bytes_max} bytes of them, each file counted as often \
-                 as it is named; patch less, or make it a kustomization"
+                "the bundle has more than {patches_max} patches or {bytes_max} bytes of patches, counting a \
+                     file once per reference; use fewer patches, or a kustomization"
             ));
         }
         Ok(())
@@ -60,26 +57,31 @@ impl Room {
 }
 
 impl Maker<'_> {
-    /// Patches as Kustomize takes them, with the files that they name put in.
-    pub(super) fn patches(&self, field: &str, patches: &[Json], room: &mut Room, made: &mut Made) -> Vec<Arc<Patch>> {
+    pub(super) fn patches(
+        &self,
+        field: &str,
+        patches: &[Json],
+        budget: &mut Room,
+        build: &mut Made,
+    ) -> Vec<Arc<Patch>> {
         let mut inlined = Vec::new();
         let mut reader = Reader::new(self.snapshot);
         for (at, patch) in patches.iter().enumerate() {
-            if room.is_full() {
+            if budget.is_full() {
                 break;
             }
             let field = format!("{field}.{at}");
             let Some(map) = patch.as_object() else {
-                let message = "a patch is a map with `patch` or `path`, and `target`, as in a kustomization";
-                made.defects.push(self.item.defect(&field, message));
+                let message = "a patch must be a map with `patch` or `path`, and `target`, as in a kustomization";
+                build.defects.push(self.item.defect(&field, message));
                 continue;
             };
             let (mut map, mut name) = (map.clone(), field.clone());
             let mut bytes = None;
             if let Some(path) = map.remove("path") {
-                let target = path.as_str().and_then(|path| join(&made.recipe.path, path));
+                let target = path.as_str().and_then(|path| join(&build.recipe.path, path));
                 let Some(target) = target.filter(|target| reader.found(target) == Found::File) else {
-                    made.defects.push(self.item.defect(&field, format!("patch file {path} does not exist")));
+                    build.defects.push(self.item.defect(&field, format!("patch file {path} does not exist")));
                     continue;
                 };
                 bytes = reader.content(&target);
@@ -89,8 +91,8 @@ impl Maker<'_> {
                 name = format!("{field} ({target})");
             }
             let length = bytes.as_ref().map_or(0, |bytes| bytes.len());
-            if let Err(message) = room.takes(length) {
-                made.defects.push(self.item.defect(&field, message));
+            if let Err(message) = budget.takes(length) {
+                build.defects.push(self.item.defect(&field, message));
                 continue;
             }
             if let Some(bytes) = bytes {
@@ -99,8 +101,8 @@ impl Maker<'_> {
             let (file, line) = (&self.item.file, self.item.line_of(&field));
             inlined.push(Arc::new(Patch::new(file, line, &name, Json::Object(map))));
         }
-        made.asks.append(&mut reader.asks);
-        made.defects.append(&mut reader.defects);
+        build.asks.append(&mut reader.asks);
+        build.defects.append(&mut reader.defects);
         inlined
     }
 }

@@ -1,4 +1,5 @@
-//! What stands at a path of a snapshot, and asking for content.
+//! Looks up paths in a snapshot, collects the input files of a rendering, and records which contents still have to be
+//! read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,28 +15,28 @@ use crate::source::catalog::Defect;
 use crate::source::tree::{File, Mode, Snapshot};
 use crate::source::yaml;
 
-/// What stands at a path.
+/// The kind of entry at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
     File,
     Folder,
-    /// A link, or something below one.
+    /// A symbolic link, or a path below one.
     Link,
-    /// A submodule, or something below one.
+    /// A submodule, or a path below one.
     Submodule,
     Nothing,
 }
 
-/// The files that one rendering reads, and what is wrong with them.
+/// Collects the input files and defects of one rendering.
 #[derive(Debug)]
 pub(super) struct Reader<'a> {
     snapshot: &'a Snapshot,
-    /// Files, by path, with their ids.
+    /// Blob ids by path.
     files: BTreeMap<String, String>,
-    /// Content that is needed and was not read yet.
+    /// Files whose content is needed and has not been read yet.
     pub(super) asks: BTreeSet<String>,
     pub(super) defects: Vec<Defect>,
-    /// Paths that were looked at to take whole folders.
+    /// The number of paths scanned while adding whole folders.
     pub(super) looked: usize,
     pub(super) remotes: Remotes,
     pub(super) additions: Additions,
@@ -59,7 +60,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// What stands at a path; the empty one is the root.
+    /// The kind of entry at a path. The empty path is the root.
     pub(super) fn found(&self, path: &str) -> Found {
         if path.is_empty() {
             return Found::Folder;
@@ -83,15 +84,14 @@ impl<'a> Reader<'a> {
         Found::Nothing
     }
 
-    /// Takes a file into the rendering.
     pub(super) fn take(&mut self, path: &str) {
         if let Some(file) = self.snapshot.files.get(path) {
             self.files.insert(path.to_owned(), file.id.clone());
         }
     }
 
-    /// Takes everything below a folder; links, submodules and odd names are defects. `false` where
-    /// that is more than a chart may be made of: then it is not gone through to its end.
+    /// Adds all files below a folder, and reports links, submodules and invalid names. Stops and returns `false` at the
+    /// file limit for charts.
     pub(super) fn take_folder(&mut self, folder: &str) -> bool {
         for (path, file) in below(self.snapshot, folder) {
             if self.files.len() >= limits::CHART_FILES_MAX || self.looked >= limits::CHART_LOOKED_PATHS_MAX {
@@ -102,19 +102,23 @@ impl<'a> Reader<'a> {
                 Mode::Regular | Mode::Executable => {
                     self.files.insert(path.clone(), file.id.clone());
                 }
-                Mode::Symlink => self.defect(path, 0, "is a symbolic link, which is not followed: put the file here"),
+                Mode::Symlink => self.defect(
+                    path,
+                    0,
+                    "the file is a symbolic link, which Drover does not follow; replace it with the file itself",
+                ),
                 Mode::Submodule => {
-                    let message = "is a submodule, which is not read: copy what it holds";
+                    let message = "is a Git submodule, which Drover does not read; copy the files instead";
                     let (file, line, message) = self.snapshot.modules.place(path, message);
                     self.defect(&file, line, &message);
                 }
-                Mode::Unnamed => self.defect(path, 0, "its name is no name for a file: rename it"),
+                Mode::Unnamed => self.defect(path, 0, "the file name is invalid; rename the file"),
             }
         }
         true
     }
 
-    /// The content of a file; where it was not read yet, it is asked for, and `None` comes back.
+    /// The content of a file. If it has not been read yet, requests it and returns `None`.
     pub(super) fn content(&mut self, path: &str) -> Option<Arc<[u8]>> {
         if let Some(bytes) = self.snapshot.read(path) {
             return Some(Arc::clone(bytes));
@@ -122,8 +126,8 @@ impl<'a> Reader<'a> {
         if self.snapshot.asked.contains(path) {
             let (max, all) = (limits::FILE_BYTES_MAX, limits::FOLLOWED_BYTES_MAX);
             let message = format!(
-                "is larger than {max} bytes, or one too many of the files of this source that say how bundles are \
-                 made, which may be {all} bytes together; split it"
+                "the file is larger than {max} bytes, or the source's kustomizations, chart metadata, values \
+                     and patches exceed {all} bytes in total; split it"
             );
             self.defect(path, 0, &message);
         } else {
@@ -171,7 +175,11 @@ impl<'a> Reader<'a> {
                             values if sops::find(&values).is_some() => self.defect(&file, 0, sops::REFUSAL),
                             Json::Object(values) => layers.push(values),
                             Json::Null => {}
-                            _ => self.defect(&file, document.line, "is not a map; write values as `key: value`"),
+                            _ => self.defect(
+                                &file,
+                                document.line,
+                                "the values file is not a map; write values as `key: value`",
+                            ),
                         }
                     }
                 }
@@ -188,7 +196,7 @@ impl<'a> Reader<'a> {
         self.snapshot.files.range(prefix.to_owned()..).map_while(move |(path, _)| path.strip_prefix(prefix))
     }
 
-    /// Says what is wrong; beyond as many defects as are shown of a bundle there is nothing to say.
+    /// Records a defect, unless there are already more than can be shown.
     pub(super) fn defect(&mut self, file: &str, line: u32, message: &str) {
         if self.defects.len() < limits::DEFECTS_MAX {
             let message = message.to_owned();
@@ -196,7 +204,6 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The files that were taken.
     pub(super) fn files(self) -> Vec<InputFile> {
         self.files.into_iter().map(|(path, id)| InputFile { path, id }).collect()
     }
@@ -211,15 +218,15 @@ fn of(file: &File) -> Found {
     }
 }
 
-/// Everything below a folder; the empty one is the root.
+/// All entries below a folder. The empty folder is the root.
 pub(super) fn below<'a>(snapshot: &'a Snapshot, folder: &str) -> impl Iterator<Item = (&'a String, &'a File)> {
     let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
     let end = prefix.clone();
     snapshot.files.range(prefix..).take_while(move |(file, _)| file.starts_with(&end))
 }
 
-/// A path seen from a folder, without `.` and `..`; `None` where it leads out of the source.
+/// Resolves `path` relative to `folder`; `None` if it is outside the source.
 pub(super) fn join(folder: &str, path: &str) -> Option<String> {
-    // The directory of a file in that folder is the folder.
+    // `directory` resolves relative to a file, so invent one in the folder.
     crate::source::catalog::directory(&format!("{folder}/x"), path)
 }

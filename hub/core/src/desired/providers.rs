@@ -46,7 +46,7 @@ fn has_chart(recipe: &Recipe) -> bool {
 
 fn visit(catalog: &Catalog, name: &str, seen: &mut BTreeSet<String>, order: &mut Vec<String>) {
     let Some(item) = catalog.bundles.get(name) else { return };
-    for next in item.spec.depends_on.iter().map(|on| full_name(&item.source, &on.bundle)) {
+    for next in item.spec.depends_on.iter().map(|dependency| full_name(&item.source, &dependency.bundle)) {
         let is_declared = catalog.bundles.contains_key(&next) || catalog.held.contains_key(&next);
         if is_declared && seen.len() <= limits::CRD_PROVIDERS_MAX && seen.insert(next.clone()) {
             visit(catalog, &next, seen, order);
@@ -61,16 +61,17 @@ impl ProviderRecipe {
     pub(super) fn add_to(&self, all: &mut [Combination], common: &Common<'_>, clusters: Clusters<'_>, tools: &Tools) {
         let own =
             self.valid.as_ref().and_then(|(item, recipe)| recipe.combinations(item, common, clusters, tools).ok());
-        let own: Option<Vec<_>> =
-            own.map(|own| own.into_iter().map(|one| (one.clusters, Arc::new(one.input))).collect());
-        for one in all {
+        let own: Option<Vec<_>> = own.map(|own| {
+            own.into_iter().map(|combination| (combination.clusters, Arc::new(combination.input))).collect()
+        });
+        for combination in all {
             let mut provider = Provider { bundle: self.bundle.clone(), input: None };
             if let Some(own) = &own {
-                let shared = own.iter().find(|(clusters, _)| !clusters.is_disjoint(&one.clusters));
+                let shared = own.iter().find(|(clusters, _)| !clusters.is_disjoint(&combination.clusters));
                 let Some((_, input)) = shared.or(own.first()) else { continue };
                 provider.input = Some(Arc::clone(input));
             }
-            one.input.providers.push(provider);
+            combination.input.providers.push(provider);
         }
     }
 }

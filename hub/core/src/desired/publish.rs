@@ -1,4 +1,4 @@
-//! From what a source wants to the commands that say so: only what differs from Fleet.
+//! Turns a source's goals into log commands, including only what differs from the Fleet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,40 +12,36 @@ use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::command::{BundleHead, Command, Gap, GoalPart, HeadsPart, Pair, Publish};
 use crate::state::{Fleet, ROLLOUT_LEVEL};
 
-/// What a source wants of one bundle.
+/// A source's goal for one bundle.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Wanted {
-    /// Folder that it is read from.
     pub path: String,
-    /// The guard that it brings.
     pub guard: Guard,
-    /// How it reaches the clusters; `None`: all at once.
+    /// `None` updates all clusters at once.
     pub policy: Option<Arc<RolloutPolicySpec>>,
-    /// What clusters should run, by cluster number.
+    /// Each pair with the numbers of the clusters that should run it.
     pub goal: Vec<(Pair, RoaringBitmap)>,
 }
 
-/// What a source wants at one commit.
+/// A source's desired state at one commit.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Head {
-    /// Name of the source.
     pub source: String,
-    /// The commit.
     pub commit: String,
-    /// Digest of the catalog's body.
+    /// The digest of the catalog's body.
     pub catalog: Digest,
-    /// Digest of the body with the defects.
+    /// The digest of the body that lists the defects.
     pub defects: Digest,
-    /// Its bundles, by full name.
+    /// By full name.
     pub bundles: BTreeMap<String, Wanted>,
-    /// Bundles whose goal stays what it is: a defect holds them, or nothing of them changed.
+    /// Bundles that keep their goal, because they have a defect or did not change.
     pub held: BTreeSet<String>,
-    /// What is not known of it.
+    /// The clusters for which the goals may be incomplete.
     pub gap: Option<Gap>,
 }
 
 impl Wanted {
-    /// Address of the release: same variants, same release.
+    /// The release digest, which depends only on the set of variants.
     #[must_use]
     pub fn release(&self) -> Digest {
         let variants: BTreeSet<Digest> = self.goal.iter().map(|(pair, _)| pair.variant).collect();
@@ -53,8 +49,8 @@ impl Wanted {
     }
 }
 
-/// What a source declares of clusters, as far as it differs from Fleet and fits an entry; the rest
-/// comes when this has taken effect. `None` where nothing differs.
+/// The command that updates the Fleet's declared clusters; `None` if nothing differs. It includes only as much as fits
+/// in one log entry, so call this again after it is applied.
 #[must_use]
 pub fn declare(fleet: &Fleet, source: &str, clusters: &BTreeMap<String, BTreeMap<String, String>>) -> Option<Command> {
     let is_new = |name: &String, labels: &BTreeMap<String, String>| {
@@ -63,13 +59,13 @@ pub fn declare(fleet: &Fleet, source: &str, clusters: &BTreeMap<String, BTreeMap
             .get(name)
             .is_none_or(|known| known.declared.as_ref() != Some(labels) || known.declaration_removed)
     };
-    let mut room = Room::default();
+    let mut budget = Room::default();
     let declared: BTreeMap<_, _> = clusters
         .iter()
         .filter(|(name, labels)| is_new(name, labels))
         .take_while(|(name, labels)| {
             let labels: usize = labels.iter().map(|(key, value)| key.len() + value.len() + 8).sum();
-            room.takes(name.len() + labels + 16)
+            budget.takes(name.len() + labels + 16)
         })
         .map(|(name, labels)| (name.clone(), labels.clone()))
         .collect();
@@ -79,32 +75,32 @@ pub fn declare(fleet: &Fleet, source: &str, clusters: &BTreeMap<String, BTreeMap
         .filter(|(name, known)| {
             known.declared_by.as_deref() == Some(source) && !known.declaration_removed && !clusters.contains_key(*name)
         })
-        .take_while(|(name, _)| room.takes(name.len() + 8))
+        .take_while(|(name, _)| budget.takes(name.len() + 8))
         .map(|(name, _)| name.clone())
         .collect();
     let changes = !declared.is_empty() || !undeclared.is_empty();
     changes.then(|| Command::Declare { source: source.into(), declared, undeclared })
 }
 
-/// The commands of a publish, in order; empty where Fleet says the same already. Bodies that they
-/// name must be durable before the first is proposed.
+/// The commands that publish `head`, in order; empty if the Fleet is up to date. The bodies that they refer to must be
+/// durable before the first is proposed.
 #[must_use]
 pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
     let mut bundles = Vec::new();
     let mut parts = Vec::new();
     let id = publish_id(fleet, head);
-    for (name, wanted) in head.bundles.iter().filter(|(name, _)| !head.held.contains(*name)) {
-        if is_same(fleet, name, wanted) {
+    for (name, desired) in head.bundles.iter().filter(|(name, _)| !head.held.contains(*name)) {
+        if is_same(fleet, name, desired) {
             continue;
         }
         bundles.push(BundleHead {
             bundle: name.clone(),
-            release: wanted.release(),
-            path: wanted.path.clone(),
-            guard: wanted.guard.clone(),
-            policy: policy(fleet, name, wanted),
+            release: desired.release(),
+            path: desired.path.clone(),
+            guard: desired.guard.clone(),
+            policy: policy(fleet, name, desired),
         });
-        parts.extend(goal_parts(id, name, wanted).into_iter().map(Command::Goal));
+        parts.extend(goal_parts(id, name, desired).into_iter().map(Command::Goal));
     }
     let prefix = format!("{}/", head.source);
     let gone: Vec<String> = fleet
@@ -146,42 +142,43 @@ pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
     parts
 }
 
-/// What the end of a publish says of bundles, and the parts that come before it for want of room.
+/// Splits bundle heads and removed bundles by size. Returns those for the final `Publish` command, and the parts that
+/// precede it.
 fn heads(
     publish: Digest,
     bundles: Vec<BundleHead>,
     gone: Vec<String>,
 ) -> (Vec<BundleHead>, Vec<String>, Vec<HeadsPart>) {
-    let (mut room, mut full) = (Room::default(), Vec::new());
+    let (mut budget, mut full) = (Room::default(), Vec::new());
     let mut part = HeadsPart { publish, bundles: Vec::new(), gone: Vec::new() };
-    let mut make_room = |part: &mut HeadsPart, bytes| {
-        if !room.takes(bytes) {
+    let mut reserve = |part: &mut HeadsPart, bytes| {
+        if !budget.takes(bytes) {
             let next = HeadsPart { publish, bundles: Vec::new(), gone: Vec::new() };
             full.push(std::mem::replace(part, next));
-            room = Room::default();
-            room.takes(bytes);
+            budget = Room::default();
+            budget.takes(bytes);
         }
     };
     for head in bundles {
         let kinds: usize = head.guard.protected_kinds.iter().map(|kind| kind.len() + 4).sum();
-        make_room(&mut part, head.bundle.len() + head.path.len() + kinds + 256);
+        reserve(&mut part, head.bundle.len() + head.path.len() + kinds + 256);
         part.bundles.push(head);
     }
     for name in gone {
-        make_room(&mut part, name.len() + 8);
+        reserve(&mut part, name.len() + 8);
         part.gone.push(name);
     }
     (part.bundles, part.gone, full)
 }
 
-/// Half an entry: what is counted is an estimate, and the rest of a command needs room, too.
+/// Limits a command to half a log entry, because sizes are estimates and the rest of the command needs space too.
 #[derive(Default)]
 struct Room {
     bytes: usize,
 }
 
 impl Room {
-    /// Whether there is room for so many bytes more; the first thing always fits.
+    /// Counts `bytes` and returns whether they fit. The first item always fits.
     fn takes(&mut self, bytes: usize) -> bool {
         let fits = self.bytes == 0 || self.bytes + bytes <= limits::ENTRY_BYTES_MAX / 2;
         self.bytes += bytes;
@@ -189,16 +186,17 @@ impl Room {
     }
 }
 
-/// Bundles for which some cluster has no room: newcomers first, those that run already stay.
+/// The bundles that would exceed some cluster's limit on bundles. Those that are already deployed have priority over
+/// new ones.
 #[must_use]
 pub fn crowded(fleet: &Fleet, goals: &Goals) -> Vec<String> {
     if fleet.bundles.len() + goals.bundles.len() <= limits::BUNDLES_PER_CLUSTER_MAX {
         return Vec::new();
     }
-    let runs = |name: &str| fleet.bundles.get(name).is_some_and(|bundle| !bundle.goal.is_empty());
-    let (old, new): (Vec<_>, Vec<_>) = goals.bundles.iter().partition(|(name, _)| runs(name));
+    let is_deployed = |name: &str| fleet.bundles.get(name).is_some_and(|bundle| !bundle.goal.is_empty());
+    let (old, new): (Vec<_>, Vec<_>) = goals.bundles.iter().partition(|(name, _)| is_deployed(name));
     let (mut load, mut out): (BTreeMap<u32, usize>, _) = (BTreeMap::new(), Vec::new());
-    // What other sources want of a cluster takes room, too.
+    // The bundles of other sources count toward the limit too.
     let source = |name: &str| name.split('/').next().map(str::to_owned);
     let own = goals.bundles.keys().next().and_then(|name| source(name));
     for (_, bundle) in fleet.bundles.iter().filter(|(name, _)| source(name) != own) {
@@ -220,43 +218,43 @@ fn publish_id(fleet: &Fleet, head: &Head) -> Digest {
     Digest::of_parts([head.source.as_bytes(), head.commit.as_bytes(), &head.catalog.0, &fleet.revision.to_be_bytes()])
 }
 
-/// How a bundle reaches the clusters, once every replica knows of rollouts. One that runs nowhere has nothing to lose, and
-/// does not soak where nobody asked for that.
-fn policy(fleet: &Fleet, name: &str, wanted: &Wanted) -> Option<Arc<RolloutPolicySpec>> {
-    let policy = wanted.policy.clone().filter(|policy| fleet.level >= ROLLOUT_LEVEL && !policy.is_at_once())?;
-    let runs = fleet.bundles.get(name).is_some_and(|bundle| !bundle.assigned.is_empty());
-    if runs || !policy.has_built_in_waves() {
+/// The rollout policy to publish; `None` until every replica supports rollouts. A bundle's first deployment cannot
+/// break anything, so it skips the soak times of the built-in waves.
+fn policy(fleet: &Fleet, name: &str, desired: &Wanted) -> Option<Arc<RolloutPolicySpec>> {
+    let policy = desired.policy.clone().filter(|policy| fleet.level >= ROLLOUT_LEVEL && !policy.is_at_once())?;
+    let is_deployed = fleet.bundles.get(name).is_some_and(|bundle| !bundle.assigned.is_empty());
+    if is_deployed || !policy.has_built_in_waves() {
         return Some(policy);
     }
     Some(Arc::new(Arc::unwrap_or_clone(policy).without_soak()))
 }
 
-fn is_same(fleet: &Fleet, name: &str, wanted: &Wanted) -> bool {
+fn is_same(fleet: &Fleet, name: &str, desired: &Wanted) -> bool {
     let Some(bundle) = fleet.bundles.get(name) else {
         return false;
     };
     if !bundle.declared
         || bundle.stale
-        || bundle.path != wanted.path
-        || bundle.wanted().1 != &wanted.guard
-        || bundle.wanted().2 != policy(fleet, name, wanted).as_ref()
-        || bundle.release != wanted.release()
+        || bundle.path != desired.path
+        || bundle.wanted().1 != &desired.guard
+        || bundle.wanted().2 != policy(fleet, name, desired).as_ref()
+        || bundle.release != desired.release()
     {
         return false;
     }
-    let count: u64 = wanted.goal.iter().map(|(_, clusters)| clusters.len()).sum();
+    let count: u64 = desired.goal.iter().map(|(_, clusters)| clusters.len()).sum();
     let (goal, ..) = bundle.wanted();
     let is_there = |cluster: u32, pair: &Pair| fleet.pair_of(goal.get(&cluster).copied()) == Some(*pair);
     count == goal.len() as u64
-        && wanted.goal.iter().all(|(pair, clusters)| clusters.iter().all(|cluster| is_there(cluster, pair)))
+        && desired.goal.iter().all(|(pair, clusters)| clusters.iter().all(|cluster| is_there(cluster, pair)))
 }
 
-/// Clusters of one part: with as many distinct pairs, a part stays below the limit of an entry.
+/// Clusters per goal part. Even if each has a distinct pair, the part fits in one log entry.
 const PART_CLUSTERS: usize = 400;
 
-fn goal_parts(publish: Digest, bundle: &str, wanted: &Wanted) -> Vec<GoalPart> {
+fn goal_parts(publish: Digest, bundle: &str, desired: &Wanted) -> Vec<GoalPart> {
     let all: Vec<(Pair, u32)> =
-        wanted.goal.iter().flat_map(|(pair, clusters)| clusters.iter().map(|cluster| (*pair, cluster))).collect();
+        desired.goal.iter().flat_map(|(pair, clusters)| clusters.iter().map(|cluster| (*pair, cluster))).collect();
     all.chunks(PART_CLUSTERS)
         .map(|chunk| {
             let mut pairs: Vec<Pair> = chunk.iter().map(|(pair, _)| *pair).collect();
@@ -265,8 +263,8 @@ fn goal_parts(publish: Digest, bundle: &str, wanted: &Wanted) -> Vec<GoalPart> {
             let clusters = chunk
                 .iter()
                 .map(|(pair, cluster)| {
-                    // Pairs come in runs, so the index only moves forward.
-                    while pairs.get(index).is_some_and(|one| one != pair) {
+                    // Equal pairs are adjacent, so the index only moves forward.
+                    while pairs.get(index).is_some_and(|candidate| candidate != pair) {
                         index += 1;
                     }
                     (*cluster, u32::try_from(index).unwrap_or(u32::MAX))

@@ -1,5 +1,5 @@
-//! What one bundle is rendered from, whichever clusters there are: the ways of turning its files
-//! into objects, and what overrides add.
+//! Builds a bundle's recipe: the engine and input files for each target, and the additions of each override. A recipe
+//! does not depend on which clusters exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,38 +22,37 @@ use crate::source::catalog::{Declared, Defect, directory};
 use crate::source::tree::{Mode, Snapshot, is_vendored};
 use crate::source::yaml;
 
-/// What one bundle is rendered from.
+/// Everything that one bundle is rendered from.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Recipe {
-    /// Full name of the bundle.
+    /// The bundle's full name.
     pub bundle: String,
-    /// Folder of the bundle, relative to the source's path; empty for its root.
+    /// The bundle's folder, relative to the source's path; empty for its root.
     pub path: String,
-    /// What shapes what spokes do.
     pub settings: Settings,
-    /// Distinct ways of turning files into objects.
+    /// Without duplicates.
     pub(super) ways: Vec<Way>,
-    /// The way of each target, in their order; where there are no targets, that of nobody.
+    /// For each target, its index in `engine_inputs`.
     pub(super) targets: Vec<usize>,
     /// Patches for every cluster.
     pub(super) patches: Vec<Arc<Patch>>,
-    /// What each override adds to a rendering, in their order.
+    /// One for each override, in order.
     pub(super) extras: Vec<Extra>,
     /// The bundles whose CRDs its charts can see.
     pub(super) providers: Vec<Arc<ProviderRecipe>>,
 }
 
-/// One way of turning files into objects.
+/// An engine and the files that it reads.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Way {
     pub(super) how: How,
     pub(super) additions: Additions,
     pub(super) files: Vec<InputFile>,
-    /// Variables that the rendering itself needs.
+    /// The variables needed at render time.
     pub(super) needs: BTreeSet<Need>,
 }
 
-/// What an override adds to a rendering.
+/// The additions of one override to a rendering.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Extra {
     pub(super) values: Vec<Map<String, Json>>,
@@ -71,114 +70,134 @@ impl Extra {
 }
 
 impl Recipe {
-    /// The files of all its ways.
     pub fn files(&self) -> impl Iterator<Item = &InputFile> {
-        self.ways.iter().flat_map(|way| &way.files).chain(self.extras.iter().flat_map(|extra| &extra.files))
+        self.ways
+            .iter()
+            .flat_map(|engine_input| &engine_input.files)
+            .chain(self.extras.iter().flat_map(|extra| &extra.files))
     }
 
-    /// Whether there is nothing that objects could come from.
+    /// Whether the bundle has no manifests, chart or kustomization.
     #[must_use]
     pub fn is_without_files(&self) -> bool {
-        self.ways.iter().all(|way| way.files.is_empty() && way.how == How::Manifests)
+        self.ways.iter().all(|engine_input| engine_input.files.is_empty() && engine_input.how == How::Manifests)
     }
 
-    /// The variables that renderings need before they begin.
+    /// The variables needed at render time.
     pub fn early_names(&self) -> impl Iterator<Item = &str> {
-        let needs = self.ways.iter().map(|way| &way.needs).chain(self.extras.iter().map(|extra| &extra.needs));
+        let needs = self
+            .ways
+            .iter()
+            .map(|engine_input| &engine_input.needs)
+            .chain(self.extras.iter().map(|extra| &extra.needs));
         needs.flatten().map(|need| &*need.name)
     }
 }
 
-/// What is found out about a bundle.
+/// The result of building a recipe.
 #[derive(Debug, Default)]
 pub(super) struct Made {
     pub(super) recipe: Recipe,
     pub(super) asks: BTreeSet<String>,
     pub(super) defects: Vec<Defect>,
     pub(super) notes: Vec<Defect>,
-    /// Paths that were looked at for its charts.
+    /// The number of paths scanned for its charts.
     pub(super) looked: usize,
     pub(super) remotes: Remotes,
     values_bytes: usize,
 }
 
-/// What a rendering is worked out from.
 #[derive(Clone, Copy)]
 pub(super) struct Maker<'a> {
     pub(super) item: &'a Declared<BundleSpec>,
     pub(super) snapshot: &'a Snapshot,
-    /// Folders where other bundles begin.
+    /// The folders of all bundles. A bundle's files end where another bundle begins.
     pub(super) borders: &'a BTreeSet<String>,
     pub(super) rules: Rules<'a>,
 }
 
 impl Maker<'_> {
-    /// The recipe of the bundle.
     pub(super) fn make(&self, settings: Settings) -> Made {
-        let mut made = Made::default();
+        let mut build = Made::default();
         let item = self.item;
         let Some(path) = directory(&item.file, &item.spec.path) else {
-            made.defects.push(item.defect("spec.path", "path leads out of the source"));
-            return made;
+            build.defects.push(item.defect("spec.path", "path is outside the source"));
+            return build;
         };
         let listed = settings.binds.clone();
-        made.recipe = Recipe { bundle: item.full_name(), path, settings, ..Recipe::default() };
-        self.ways(&listed, &mut made);
-        let mut room = Room::default();
-        made.recipe.patches = self.patches("spec.patches", &item.spec.patches, &mut room, &mut made);
-        for (at, over) in item.spec.overrides.iter().enumerate() {
+        build.recipe = Recipe { bundle: item.full_name(), path, settings, ..Recipe::default() };
+        self.ways(&listed, &mut build);
+        let mut budget = Room::default();
+        build.recipe.patches = self.patches("spec.patches", &item.spec.patches, &mut budget, &mut build);
+        for (at, override_spec) in item.spec.overrides.iter().enumerate() {
             let field = format!("spec.overrides.{at}");
-            let patches = self.patches(&format!("{field}.patches"), &over.patches, &mut room, &mut made);
+            let patches = self.patches(&format!("{field}.patches"), &override_spec.patches, &mut budget, &mut build);
             let mut extra = Extra { patches, ..Extra::default() };
-            self.override_values(&field, over, &listed, &mut extra, &mut made);
-            self.override_components(&field, over, &listed, &mut extra, &mut made);
-            made.recipe.extras.push(extra);
+            self.override_values(&field, override_spec, &listed, &mut extra, &mut build);
+            self.override_components(&field, override_spec, &listed, &mut extra, &mut build);
+            build.recipe.extras.push(extra);
         }
-        // A bundle without anything of the kind is as one without overrides.
-        if made.recipe.extras.iter().all(Extra::is_empty) {
-            made.recipe.extras.clear();
+        // Overrides that add nothing must give the same recipe as no overrides.
+        if build.recipe.extras.iter().all(Extra::is_empty) {
+            build.recipe.extras.clear();
         }
-        made
+        build
     }
 
-    fn override_values(&self, field: &str, over: &Override, listed: &Listed, extra: &mut Extra, made: &mut Made) {
+    fn override_values(
+        &self,
+        field: &str,
+        override_spec: &Override,
+        listed: &Listed,
+        extra: &mut Extra,
+        build: &mut Made,
+    ) {
         let mut reader = Reader::new(self.snapshot);
-        reader.values_bytes = made.values_bytes;
-        for (at, file) in over.values_files.iter().enumerate() {
-            match reader.values(&made.recipe.path, file) {
+        reader.values_bytes = build.values_bytes;
+        for (at, file) in override_spec.values_files.iter().enumerate() {
+            match reader.values(&build.recipe.path, file) {
                 Some(layers) => extra.values.extend(layers),
                 None => {
                     let message = format!("values file {file} does not exist; give its path from the bundle's folder");
-                    made.defects.push(self.item.defect(&format!("{field}.valuesFiles.{at}"), message));
+                    build.defects.push(self.item.defect(&format!("{field}.valuesFiles.{at}"), message));
                 }
             }
         }
-        made.values_bytes = reader.values_bytes;
-        made.asks.append(&mut reader.asks);
-        made.defects.append(&mut reader.defects);
-        extra.values.push(over.values.clone());
+        build.values_bytes = reader.values_bytes;
+        build.asks.append(&mut reader.asks);
+        build.defects.append(&mut reader.defects);
+        extra.values.push(override_spec.values.clone());
         extra.values.retain(|values| !values.is_empty());
-        let field = format!("{field}.{}", if over.values.is_empty() { "valuesFiles" } else { "values" });
+        let field = format!("{field}.{}", if override_spec.values.is_empty() { "valuesFiles" } else { "values" });
         for values in &extra.values {
             match early_binding::needs(&Json::Object(values.clone()), listed) {
                 Ok(needs) => extra.needs.extend(needs),
-                Err(message) => made.defects.push(self.item.defect(&field, message)),
+                Err(message) => build.defects.push(self.item.defect(&field, message)),
             }
         }
-        if !extra.values.is_empty() && !made.recipe.ways.iter().any(|way| matches!(way.how, How::Helm(_))) {
-            made.defects.push(self.item.defect(&field, "the override has values for Helm, and no chart is rendered"));
+        if !extra.values.is_empty()
+            && !build.recipe.ways.iter().any(|engine_input| matches!(engine_input.how, How::Helm(_)))
+        {
+            build.defects.push(self.item.defect(&field, "the override sets Helm values, but the bundle has no chart"));
         }
     }
 
-    fn override_components(&self, field: &str, over: &Override, listed: &Listed, extra: &mut Extra, made: &mut Made) {
-        for (at, folder) in over.components.iter().enumerate() {
+    fn override_components(
+        &self,
+        field: &str,
+        override_spec: &Override,
+        listed: &Listed,
+        extra: &mut Extra,
+        build: &mut Made,
+    ) {
+        for (at, folder) in override_spec.components.iter().enumerate() {
             let field = format!("{field}.components.{at}");
-            if !made.recipe.ways.iter().any(|way| matches!(way.how, How::Kustomize { .. })) {
+            if !build.recipe.ways.iter().any(|engine_input| matches!(engine_input.how, How::Kustomize { .. })) {
                 let message = "components need a kustomization; add a kustomization.yaml, or use patches";
-                return made.defects.push(self.item.defect(&field, message));
+                return build.defects.push(self.item.defect(&field, message));
             }
             if let Way { how: How::Kustomize { root }, additions, files, needs } =
-                self.kustomize(&field, folder, listed, made)
+                self.kustomize(&field, folder, listed, build)
             {
                 extra.additions.extend(&additions);
                 extra.additions.components.push(root);
@@ -189,7 +208,7 @@ impl Maker<'_> {
     }
 
     /// Applies the bundle's settings and the hub's rules to the charts that the bundle's files name.
-    fn configure(&self, mut additions: Additions, mut remotes: Remotes, made: &mut Made) -> Additions {
+    fn configure(&self, mut additions: Additions, mut remotes: Remotes, build: &mut Made) -> Additions {
         let render = self.item.spec.render.clone().unwrap_or_default();
         let credentials_for = |origin: &Origin| {
             let mut all = render.chart_credentials.iter();
@@ -199,7 +218,7 @@ impl Maker<'_> {
         for (origin, credentials) in &mut remotes.charts {
             *credentials = credentials_for(origin);
         }
-        made.remotes.extend(remotes);
+        build.remotes.extend(remotes);
         for helm in additions.inflations.iter_mut().map(|one| &mut one.helm) {
             helm.api_versions.extend(render.api_versions.iter().cloned());
             if helm.kube_version.is_empty() {
@@ -212,102 +231,102 @@ impl Maker<'_> {
             *credentials = credentials_for(origin);
             if origin.is_of_this_machine() && !self.rules.is_local {
                 let message = format!("{} is on the hub's own machine; serve it from another host", origin.words());
-                made.defects.push(self.item.defect("spec.path", message));
+                build.defects.push(self.item.defect("spec.path", message));
             }
         }
         additions
     }
 
-    /// The bundle's own way where a target takes it, and that of each target that has another.
-    fn ways(&self, listed: &Listed, made: &mut Made) {
+    /// Adds the bundle's own engine input if a target uses it, and that of each target with its own kustomization.
+    fn ways(&self, listed: &Listed, build: &mut Made) {
         let targets = &self.item.spec.targets;
         let own = targets.is_empty() || targets.iter().any(|target| target.kustomize.is_none());
         if own {
-            let way = self.own_way(listed, made);
-            made.recipe.ways.push(way);
+            let engine_input = self.own_way(listed, build);
+            build.recipe.ways.push(engine_input);
         }
         for (at, target) in targets.iter().enumerate() {
             let Some(other) = &target.kustomize else {
-                made.recipe.targets.push(0);
+                build.recipe.targets.push(0);
                 continue;
             };
-            let way = self.kustomize(&format!("spec.targets.{at}.kustomize"), &other.path, listed, made);
-            let known = made.recipe.ways.iter().position(|known| *known == way);
-            let place = known.unwrap_or_else(|| {
-                made.recipe.ways.push(way);
-                made.recipe.ways.len() - 1
+            let engine_input = self.kustomize(&format!("spec.targets.{at}.kustomize"), &other.path, listed, build);
+            let known = build.recipe.ways.iter().position(|known| *known == engine_input);
+            let position = known.unwrap_or_else(|| {
+                build.recipe.ways.push(engine_input);
+                build.recipe.ways.len() - 1
             });
-            made.recipe.targets.push(place);
+            build.recipe.targets.push(position);
         }
     }
 
-    fn own_way(&self, listed: &Listed, made: &mut Made) -> Way {
-        let path = made.recipe.path.clone();
+    fn own_way(&self, listed: &Listed, build: &mut Made) -> Way {
+        let path = build.recipe.path.clone();
         let render = self.item.spec.render.clone().unwrap_or_default();
         if let Some(kustomize) = &render.kustomize {
-            return self.kustomize("spec.render.kustomize", &kustomize.path, listed, made);
+            return self.kustomize("spec.render.kustomize", &kustomize.path, listed, build);
         }
         if let Some(helm) = &render.helm {
-            return self.helm(helm, listed, made);
+            return self.helm(helm, listed, build);
         }
         if render.manifests.is_none() {
             let exclude = globset(&self.item.spec.exclude).unwrap_or_default();
-            let stands = |name: &str| {
+            let exists = |name: &str| {
                 !exclude.is_match(name) && join(&path, name).is_some_and(|path| self.snapshot.files.contains_key(&path))
             };
-            if kustomization::NAMES.into_iter().any(stands) {
-                return self.kustomize("spec.path", ".", listed, made);
+            if kustomization::NAMES.into_iter().any(exists) {
+                return self.kustomize("spec.path", ".", listed, build);
             }
-            if stands("Chart.yaml") {
+            if exists("Chart.yaml") {
                 let plain = HelmSpec { chart: ".".into(), ..HelmSpec::default() };
-                return self.helm(&plain, listed, made);
+                return self.helm(&plain, listed, build);
             }
         }
-        self.manifests(made)
+        self.manifests(build)
     }
 
-    fn kustomize(&self, field: &str, folder: &str, listed: &Listed, made: &mut Made) -> Way {
-        let Some(root) = join(&made.recipe.path, folder) else {
-            made.defects.push(self.item.defect(field, format!("path {folder:?} leads out of the source")));
+    fn kustomize(&self, field: &str, folder: &str, listed: &Listed, build: &mut Made) -> Way {
+        let Some(root) = join(&build.recipe.path, folder) else {
+            build.defects.push(self.item.defect(field, format!("path {folder:?} is outside the source")));
             return Way::default();
         };
         let closure = kustomization::closure(&root, self.snapshot, listed);
-        made.asks.extend(closure.asks);
-        // A kustomization that is missing altogether is named where it is asked for.
+        build.asks.extend(closure.asks);
+        // A missing kustomization is reported at the field that refers to it.
         let own = |defect: Defect| {
             if defect.file == root && defect.line == 0 { self.item.defect(field, defect.message) } else { defect }
         };
-        made.defects.extend(closure.defects.into_iter().map(own));
-        made.looked += closure.looked;
-        let additions = self.configure(closure.additions, closure.remotes, made);
+        build.defects.extend(closure.defects.into_iter().map(own));
+        build.looked += closure.looked;
+        let additions = self.configure(closure.additions, closure.remotes, build);
         Way { how: How::Kustomize { root }, additions, files: closure.files, needs: closure.needs }
     }
 
-    fn helm(&self, spec: &HelmSpec, listed: &Listed, made: &mut Made) -> Way {
+    fn helm(&self, spec: &HelmSpec, listed: &Listed, build: &mut Made) -> Way {
         let field = |name: &str| format!("spec.render.helm.{name}");
         let mut reader = Reader::new(self.snapshot);
         let mut needs = BTreeSet::new();
         let chart = match Origin::of(spec) {
             Err((name, message)) => {
-                made.defects.push(self.item.defect(&field(name), message));
+                build.defects.push(self.item.defect(&field(name), message));
                 Chart::default()
             }
             Ok(Some(origin)) if origin.is_of_this_machine() && !self.rules.is_local => {
-                let place = if origin.repo.is_some() { "repo" } else { "oci" };
-                let message = "a chart is taken from the hub's own machine only where the root source is a path of it";
-                made.defects.push(self.item.defect(&field(place), message));
+                let position = if origin.repo.is_some() { "repo" } else { "oci" };
+                let message = "charts on the hub's own machine are allowed only if the root source is a local path";
+                build.defects.push(self.item.defect(&field(position), message));
                 Chart::default()
             }
-            Ok(Some(origin)) => self.pinned(&origin, spec.credentials.as_ref(), &mut reader, made),
-            Ok(None) => self.folder_chart(&spec.chart, &mut reader, made),
+            Ok(Some(origin)) => self.pinned(&origin, spec.credentials.as_ref(), &mut reader, build),
+            Ok(None) => self.folder_chart(&spec.chart, &mut reader, build),
         };
         let mut values_files = Vec::new();
         for (at, file) in spec.values_files.iter().enumerate() {
-            let target = join(&made.recipe.path, file);
+            let target = join(&build.recipe.path, file);
             let found = target.as_deref().map_or(Found::Nothing, |target| reader.found(target));
             let Some(target) = target.filter(|_| found == Found::File) else {
-                let message = format!("values file {file} does not exist below the source's path");
-                made.defects.push(self.item.defect(&field(&format!("valuesFiles.{at}")), message));
+                let message = format!("values file {file} does not exist in the source");
+                build.defects.push(self.item.defect(&field(&format!("valuesFiles.{at}")), message));
                 continue;
             };
             reader.take(&target);
@@ -323,11 +342,11 @@ impl Maker<'_> {
         }
         match early_binding::needs(&Json::Object(spec.values.clone()), listed) {
             Ok(found) => needs.extend(found),
-            Err(message) => made.defects.push(self.item.defect(&field("values"), message)),
+            Err(message) => build.defects.push(self.item.defect(&field("values"), message)),
         }
-        made.asks.append(&mut reader.asks);
-        made.defects.append(&mut reader.defects);
-        made.looked += reader.looked;
+        build.asks.append(&mut reader.asks);
+        build.defects.append(&mut reader.defects);
+        build.looked += reader.looked;
         let render = self.item.spec.render.clone().unwrap_or_default();
         let helm = Helm {
             chart,
@@ -341,14 +360,14 @@ impl Maker<'_> {
             ..Helm::default()
         };
         let additions =
-            self.configure(std::mem::take(&mut reader.additions), std::mem::take(&mut reader.remotes), made);
+            self.configure(std::mem::take(&mut reader.additions), std::mem::take(&mut reader.remotes), build);
         Way { how: How::Helm(Box::new(helm)), additions, files: reader.files(), needs }
     }
 
-    fn folder_chart(&self, folder: &str, reader: &mut Reader<'_>, made: &mut Made) -> Chart {
+    fn folder_chart(&self, folder: &str, reader: &mut Reader<'_>, build: &mut Made) -> Chart {
         let field = "spec.render.helm.chart";
-        let Some(root) = join(&made.recipe.path, folder) else {
-            made.defects.push(self.item.defect(field, format!("chart {folder:?} leads out of the source")));
+        let Some(root) = join(&build.recipe.path, folder) else {
+            build.defects.push(self.item.defect(field, format!("chart {folder:?} is outside the source")));
             return Chart::default();
         };
         let has_chart = join(&root, "Chart.yaml").is_some_and(|file| reader.found(&file) == Found::File);
@@ -356,29 +375,34 @@ impl Maker<'_> {
             chart::take(&root, reader);
         } else {
             let shown = if root.is_empty() { "." } else { &root };
-            let message =
-                format!("folder {shown} has no Chart.yaml; a chart from elsewhere needs repo or oci, and version");
-            made.defects.push(self.item.defect(field, message));
+            let message = format!("folder {shown} has no Chart.yaml; for a remote chart, set repo or oci, and version");
+            build.defects.push(self.item.defect(field, message));
         }
         Chart::Folder(root)
     }
 
-    fn pinned(&self, origin: &Origin, credentials: Option<&String>, reader: &mut Reader<'_>, made: &mut Made) -> Chart {
+    fn pinned(
+        &self,
+        origin: &Origin,
+        credentials: Option<&String>,
+        reader: &mut Reader<'_>,
+        build: &mut Made,
+    ) -> Chart {
         let field = "spec.render.helm.chart";
         let unpinned = || {
-            let words = origin.words();
+            let chart = origin.words();
             self.item
-                .defect(field, format!("{words} is not pinned in {LOCK_FILE}; run `drover lock` and commit the file"))
+                .defect(field, format!("{chart} is not pinned in {LOCK_FILE}; run `drover lock` and commit the file"))
         };
         if reader.found(LOCK_FILE) != Found::File {
-            made.defects.push(unpinned());
+            build.defects.push(unpinned());
             return Chart::default();
         }
         let Some(bytes) = reader.content(LOCK_FILE) else { return Chart::default() };
         match Lock::read(&bytes) {
             Err((line, message)) => reader.defect(LOCK_FILE, line, &message),
             Ok(lock) => match lock.digest(origin) {
-                None => made.defects.push(unpinned()),
+                None => build.defects.push(unpinned()),
                 Some(digest) => {
                     let (origin, credentials) = (Box::new(origin.clone()), credentials.cloned());
                     return Chart::Archive { origin, credentials, digest };
@@ -388,25 +412,25 @@ impl Maker<'_> {
         Chart::default()
     }
 
-    fn manifests(&self, made: &mut Made) -> Way {
-        let mut way = Way::default();
-        if let Some(why) = self.is_nowhere(&made.recipe.path) {
-            made.defects.push(self.item.defect("spec.path", why));
-            return way;
+    fn manifests(&self, build: &mut Made) -> Way {
+        let mut engine_input = Way::default();
+        if let Some(why) = self.is_nowhere(&build.recipe.path) {
+            build.defects.push(self.item.defect("spec.path", why));
+            return engine_input;
         }
-        match Plain::of(self, &made.recipe.path) {
+        match Plain::of(self, &build.recipe.path) {
             Ok(plain) => {
-                way.files = plain.files;
-                made.defects.extend(plain.defects);
-                made.notes.extend(plain.notes);
+                engine_input.files = plain.files;
+                build.defects.extend(plain.defects);
+                build.notes.extend(plain.notes);
             }
-            Err(defect) => made.defects.push(defect),
+            Err(defect) => build.defects.push(defect),
         }
-        way
+        engine_input
     }
 
-    /// Why a path is no folder. Nothing lies below a path that is misspelled either, and that must not take away what
-    /// runs.
+    /// The error if `path` is not a folder. A misspelled path must not look like an empty bundle, which would delete
+    /// its objects.
     fn is_nowhere(&self, path: &str) -> Option<String> {
         let below = format!("{path}/");
         let files = &self.snapshot.files;
@@ -417,20 +441,26 @@ impl Maker<'_> {
         }
         Some(match files.get(path) {
             Some(file) if file.mode.is_file() => {
-                format!("{path} is a file; path names its folder, and include the file")
+                format!("{path} is a file; set path to its folder, and list the file in include")
             }
-            Some(_) => format!("{path} is a symbolic link or a submodule, which is not read; name a folder"),
-            None => format!("folder {path} does not exist; to let the bundle go, remove its declaration"),
+            Some(_) => {
+                format!("{path} is a symbolic link or a submodule, which Drover does not read; set path to a folder")
+            }
+            None => format!(
+                "folder {path} does not exist; correct the path, or remove the declaration to delete the bundle"
+            ),
         })
     }
 }
 
-/// What a file with values needs.
+/// The variables that a values file references.
 fn file_needs(bytes: &[u8], listed: &Listed) -> Result<BTreeSet<Need>, (u32, String)> {
     let documents = yaml::read(bytes).map_err(|error| (error.line, error.message))?;
     let mut needs = BTreeSet::new();
     for document in documents {
-        needs.extend(early_binding::needs(&document.root.to_json(), listed).map_err(|message| (document.line, message))?);
+        needs.extend(
+            early_binding::needs(&document.root.to_json(), listed).map_err(|message| (document.line, message))?,
+        );
     }
     Ok(needs)
 }
@@ -443,24 +473,24 @@ struct Plain {
 }
 
 impl Plain {
-    fn of(maker: &Maker<'_>, path: &str) -> Result<Self, Defect> {
-        let item = maker.item;
+    fn of(builder: &Maker<'_>, path: &str) -> Result<Self, Defect> {
+        let item = builder.item;
         let globs =
             |globs: &[String], field: &str| globset(globs).map_err(|error| item.defect(field, error.to_string()));
         let include = globs(&item.spec.include, "spec.include")?;
         let exclude = globs(&item.spec.exclude, "spec.exclude")?;
-        // The bundle's own patches are no manifests of it.
+        // The bundle's patch files are not manifests.
         let patch = |patch: &Json| join(path, patch.get("path")?.as_str()?);
         let all = item.spec.overrides.iter().flat_map(|one| &one.patches).chain(&item.spec.patches);
         let patches: BTreeSet<String> = all.filter_map(patch).collect();
         let (files, defects, notes) = (Vec::new(), Vec::new(), Vec::new());
         let mut found = Self { files, defects, notes };
-        for (file, entry) in below(maker.snapshot, path) {
+        for (file, entry) in below(builder.snapshot, path) {
             let Some(relative) = relative(file, path) else { continue };
-            let beyond = is_beyond(file, path, maker.borders);
-            if beyond
+            let is_nested = is_beyond(file, path, builder.borders);
+            if is_nested
                 || is_vendored(file)
-                || maker.snapshot.declares(file)
+                || builder.snapshot.declares(file)
                 || exclude.is_match(relative)
                 || patches.contains(file)
             {
@@ -472,17 +502,19 @@ impl Plain {
             };
             match entry.mode {
                 Mode::Submodule => {
-                    let message = "is a submodule, which is not read; exclude it";
-                    let (file, line, message) = maker.snapshot.modules.place(file, message);
+                    let message = "is a Git submodule, which Drover does not read; add it to the bundle's exclude";
+                    let (file, line, message) = builder.snapshot.modules.place(file, message);
                     found.defects.push(Defect { file, line, message, bundle: None, note: false });
                 }
                 Mode::Unnamed => found.defects.push(defect(UNNAMED)),
                 Mode::Symlink => {
-                    let link = defect("is a symbolic link, which is not followed; exclude it");
+                    let link = defect(
+                        "the file is a symbolic link, which Drover does not follow; add it to the bundle's exclude",
+                    );
                     if include.is_match(relative) {
                         found.defects.push(link);
                     } else {
-                        // It may stand for a folder with manifests, or for nothing of the kind.
+                        // Only a note, because the link may not point to a folder with manifests.
                         found.notes.push(link.as_note());
                     }
                 }
@@ -497,22 +529,21 @@ impl Plain {
     }
 }
 
-/// What is wrong with an entry whose name is none.
 const UNNAMED: &str =
-    "its name is no UTF-8 text, has control characters, is too long, or no name for a file; rename or exclude it";
+    "the file name is not UTF-8, has control characters, is too long or is reserved; rename or exclude the file";
 
 pub(super) fn relative<'a>(file: &'a str, path: &str) -> Option<&'a str> {
     if path.is_empty() { Some(file) } else { file.strip_prefix(path)?.strip_prefix('/') }
 }
 
-/// Whether another bundle's path begins on the way from `path` down to the file.
-pub(super) fn is_beyond(file: &str, path: &str, borders: &BTreeSet<String>) -> bool {
+/// Whether `file` belongs to another bundle whose folder is nested in `path`.
+pub(super) fn is_beyond(file: &str, path: &str, boundaries: &BTreeSet<String>) -> bool {
     let mut directory = file;
     while let Some((parent, _)) = directory.rsplit_once('/') {
         if parent == path {
             return false;
         }
-        if borders.contains(parent) {
+        if boundaries.contains(parent) {
             return true;
         }
         directory = parent;
@@ -528,8 +559,7 @@ pub(super) fn globset(globs: &[String]) -> Result<GlobSet, globset::Error> {
     set.build()
 }
 
-/// The values of needed variables in no cluster in particular: the bundle's defaults. `None` where
-/// one has none.
+/// The bundle's defaults for the needed variables; `None` if one has no default.
 pub(super) fn defaults(item: &Declared<BundleSpec>, needs: &BTreeSet<Need>) -> Option<proto_model::Variables> {
     let value = |need: &Need| {
         let spec = item.spec.variables.get(&need.name)?;

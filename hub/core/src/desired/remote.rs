@@ -1,4 +1,4 @@
-//! Charts and Kustomize bases that a source takes from elsewhere.
+//! Describes the remote charts and Kustomize bases that a source references, and parses base URLs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,10 +50,7 @@ pub struct RemoteBase {
 }
 
 impl RemoteBase {
-    /// Parses the URL forms of Kustomize.
-    ///
-    /// # Errors
-    /// The URL is not allowed. The error does not quote it, because it may contain a password.
+    /// Parses the URL forms of Kustomize. The error does not quote the URL, because it may contain a password.
     pub fn parse(written: &str) -> Result<Self, &'static str> {
         const INVALID: &str = "a remote base needs an https or ssh URL without a password, such as \
                                https://HOST/ORG/REPO//PATH?ref=TAG";

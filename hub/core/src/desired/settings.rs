@@ -1,4 +1,4 @@
-//! What of a bundle's declaration shapes what a spoke does.
+//! Converts a bundle's declaration into the settings that the spoke applies it with.
 
 use std::collections::BTreeMap;
 
@@ -9,19 +9,20 @@ use proto_model::variant::{Adopt, Binds, Dependency, Drift, Ignore, OnRemoval};
 use crate::source::catalog::spec::{self, BundleSpec};
 use crate::source::catalog::{Declared, full_name, service_account};
 
-/// The settings that a bundle's declaration asks for. Health checks, and the rules that its objects need, join once
-/// those are known.
+/// Health checks, and the apply rules that the objects need, are added after rendering.
 pub(super) fn settings(item: &Declared<BundleSpec>) -> Settings {
     let spec = &item.spec;
     let flux = spec.variable_syntax == Some(spec::VariableSyntax::Flux);
     let mut binds: BTreeMap<String, Binds> =
-        spec.variables.iter().map(|(name, one)| (name.clone(), Binds { identity: one.identity, flux })).collect();
+        spec.variables.iter().map(|(name, entry)| (name.clone(), Binds { identity: entry.identity, flux })).collect();
     if flux {
         // Defaults and escapes apply even if no variable is listed, so one entry must carry the syntax.
         binds.entry(CLUSTER.into()).or_insert(Binds { identity: false, flux });
     }
-    let depends_on =
-        spec.depends_on.iter().map(|on| Dependency { bundle: full_name(&item.source, &on.bundle), until: on.until });
+    let depends_on = spec
+        .depends_on
+        .iter()
+        .map(|dependency| Dependency { bundle: full_name(&item.source, &dependency.bundle), until: dependency.until });
     let needs_rules_2 = flux || spec.drift == Drift::Strict || spec.take_over_helm_release.is_some();
     Settings {
         namespace: spec.namespace.clone(),
@@ -38,7 +39,7 @@ pub(super) fn settings(item: &Declared<BundleSpec>) -> Settings {
             spec::OnRemoval::Delete => OnRemoval::Delete,
             spec::OnRemoval::Orphan => OnRemoval::Orphan,
         },
-        // One that is none is a defect, which holds the bundle.
+        // An invalid service account is a defect, so such a bundle never gets here.
         service_account: spec
             .service_account
             .as_ref()
@@ -51,14 +52,14 @@ pub(super) fn settings(item: &Declared<BundleSpec>) -> Settings {
     }
 }
 
-fn ignore(one: &spec::Ignore) -> Ignore {
-    let target = &one.target;
+fn ignore(entry: &spec::Ignore) -> Ignore {
+    let target = &entry.target;
     Ignore {
         group: target.group.clone(),
         kind: target.kind.clone(),
         namespace: target.namespace.clone(),
         name: target.name.clone(),
         labels: target.label_selector.iter().flat_map(|selector| selector.rules()).collect(),
-        fields: one.fields.clone(),
+        fields: entry.fields.clone(),
     }
 }

@@ -47,5 +47,5 @@ pub fn in_yaml(bytes: &[u8]) -> bool {
     in_text(&String::from_utf8_lossy(bytes))
         && yaml::read(bytes)
             .ok()
-            .is_none_or(|documents| documents.iter().any(|one| find(&one.root.to_json()).is_some()))
+            .is_none_or(|documents| documents.iter().any(|document| find(&document.root.to_json()).is_some()))
 }

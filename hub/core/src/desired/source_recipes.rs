@@ -1,4 +1,4 @@
-//! What is rendered of one snapshot: a recipe for each bundle.
+//! Builds the recipes of all bundles in a snapshot, within the limits on the size of a source.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,110 +13,107 @@ use crate::source::catalog::spec::BundleSpec;
 use crate::source::catalog::{Catalog, Declared, Defect, directory};
 use crate::source::tree::Snapshot;
 
-/// What is to be rendered of one snapshot.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Wanted {
     /// By full name of the bundle.
     pub recipes: BTreeMap<String, Recipe>,
-    /// Bundles that cannot be rendered, and why.
+    /// Bundles that cannot be rendered, with the reason.
     pub held: BTreeMap<String, String>,
-    /// What is wrong with their files.
     pub defects: Vec<Defect>,
-    /// Files to read before this is whole: they are to be read, and the question asked again.
+    /// Files whose content is still needed. The caller reads them and tries again.
     pub asks: BTreeSet<String>,
     /// The remote content that the files of bundles name, for `drover lock`.
     pub remotes: Remotes,
 }
 
-/// What the hub says of all bundles of a source.
+/// The hub's settings for all bundles of a source.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules<'a> {
-    /// The Kubernetes version that charts are rendered for where their bundle says none.
+    /// The default Kubernetes version for charts.
     pub kube_version: &'a str,
-    /// Whether whoever writes to the sources has this machine anyway: the root source is a path of it.
+    /// Whether the root source is a local path. Its authors then already have access to this machine.
     pub is_local: bool,
 }
 
 impl<'a> From<&'a str> for Rules<'a> {
-    /// For a Kubernetes version, and of sources that lie elsewhere.
+    /// The rules for a remote source, with this Kubernetes version.
     fn from(kube_version: &'a str) -> Self {
         Self { kube_version, is_local: false }
     }
 }
 
-/// What is to be rendered of a snapshot: one recipe for each bundle that is not held.
+/// Builds a recipe for each bundle that is not held.
 #[must_use]
 pub fn wanted(catalog: &Catalog, snapshot: &Snapshot, rules: Rules<'_>) -> Wanted {
     Turns::default().next(catalog, snapshot, rules)
 }
 
-/// The same, where files are read between one turn and the next: a bundle that asked for nothing is
-/// not looked at again, so that a long chain of files in one costs the others nothing.
+/// Builds recipes in passes, with files being read between them. A bundle that needs no more files is not built again,
+/// so a long chain of files in one bundle does not slow down the others.
 #[derive(Debug, Default)]
 pub struct Turns {
-    /// By full name of the bundle.
+    /// By the bundle's full name.
     known: BTreeMap<String, Known>,
 }
 
-/// What was found out about one bundle.
 #[derive(Debug)]
 struct Known {
-    /// Paths below its folder, as far as there was room for them.
+    /// The number of paths below its folder, counted up to the limit.
     paths: usize,
-    /// Why it is not looked at.
+    /// The error if the bundle exceeds the source's limit on paths.
     over: Option<String>,
     made: Option<Made>,
 }
 
 impl Turns {
-    /// What is wanted as far as it can be told, of the same catalog each time. While it asks for
-    /// files, it has nothing else.
+    /// Runs one pass. All passes must use the same catalog. As long as `needed_files` is not empty, the other fields of
+    /// the result are.
     pub fn next(&mut self, catalog: &Catalog, snapshot: &Snapshot, rules: Rules<'_>) -> Wanted {
-        let mut borders: BTreeSet<String> = catalog.boundaries.clone();
-        borders.extend(catalog.bundles.values().filter_map(|item| directory(&item.file, &item.spec.path)));
-        let (mut wanted, mut room) = (Wanted::default(), Room::default());
+        let mut boundaries: BTreeSet<String> = catalog.boundaries.clone();
+        boundaries.extend(catalog.bundles.values().filter_map(|item| directory(&item.file, &item.spec.path)));
+        let (mut result, mut budget) = (Wanted::default(), Room::default());
         let bundles = || catalog.bundles.iter().filter(|(full, _)| !catalog.held.contains_key(*full));
         for (full, item) in bundles() {
-            let known = self.known.entry(full.clone()).or_insert_with(|| {
-                let (over, made) = (None, None);
-                Known { paths: room.paths(item, snapshot), over, made }
+            let progress = self.known.entry(full.clone()).or_insert_with(|| {
+                let (over, build) = (None, None);
+                Known { paths: budget.paths(item, snapshot), over, made: build }
             });
-            known.over = room.looks(known.paths).err();
-            if known.over.is_none() {
-                let maker = Maker { item, snapshot, borders: &borders, rules };
-                let whole = known.made.take().filter(|made| made.asks.is_empty());
-                let made = known.made.insert(whole.unwrap_or_else(|| maker.make(settings(item))));
-                room.looked = room.looked.saturating_add(made.looked);
-                wanted.asks.extend(made.asks.iter().cloned());
+            progress.over = budget.looks(progress.paths).err();
+            if progress.over.is_none() {
+                let builder = Maker { item, snapshot, borders: &boundaries, rules };
+                let complete = progress.made.take().filter(|build| build.asks.is_empty());
+                let build = progress.made.insert(complete.unwrap_or_else(|| builder.make(settings(item))));
+                budget.looked = budget.looked.saturating_add(build.looked);
+                result.asks.extend(build.asks.iter().cloned());
             }
         }
-        if wanted.asks.is_empty() {
+        if result.asks.is_empty() {
             for (full, item) in bundles() {
-                if let Some(known) = self.known.remove(full) {
-                    wanted.take(full, item, known, &mut room);
+                if let Some(progress) = self.known.remove(full) {
+                    result.take(full, item, progress, &mut budget);
                 }
             }
-            providers::link(catalog, &mut wanted.recipes);
+            providers::link(catalog, &mut result.recipes);
         }
-        wanted
+        result
     }
 }
 
 impl Wanted {
-    fn take(&mut self, full: &str, item: &Declared<BundleSpec>, known: Known, room: &mut Room) {
-        if let Some(message) = known.over {
+    fn take(&mut self, full: &str, item: &Declared<BundleSpec>, progress: Known, budget: &mut Room) {
+        if let Some(message) = progress.over {
             return self.hold(full, item.defect("spec.path", message));
         }
-        let Some(made) = known.made else { return };
-        self.remotes.extend(made.remotes);
-        self.defects.extend(made.notes.into_iter().map(Defect::shown));
-        if let Some(first) = made.defects.first().cloned() {
+        let Some(build) = progress.made else { return };
+        self.remotes.extend(build.remotes);
+        self.defects.extend(build.notes.into_iter().map(Defect::shown));
+        if let Some(first) = build.defects.first().cloned() {
             self.hold(full, first);
-            self.defects.extend(made.defects.into_iter().skip(1).map(|defect| defect.shown().holding(full)));
-        } else if let Err(message) = room.reads(made.recipe.files().count()) {
+            self.defects.extend(build.defects.into_iter().skip(1).map(|defect| defect.shown().holding(full)));
+        } else if let Err(message) = budget.reads(build.recipe.files().count()) {
             self.hold(full, item.defect("spec.path", message));
         } else {
-            self.recipes.insert(full.to_owned(), made.recipe);
+            self.recipes.insert(full.to_owned(), build.recipe);
         }
     }
 
@@ -127,8 +124,8 @@ impl Wanted {
     }
 }
 
-/// What bundles took so far of what a source may cost. Thousands of bundles that all take the
-/// whole of a large repository would cost their product.
+/// Enforces the limits on paths and files per source. Without them, thousands of bundles that each cover a large
+/// repository would take quadratic time.
 #[derive(Default)]
 struct Room {
     looked: usize,
@@ -136,7 +133,7 @@ struct Room {
 }
 
 impl Room {
-    /// Paths below the folder of a bundle, counted no further than to one too many.
+    /// Counts the paths below a bundle's folder, stopping just past the limit.
     fn paths(&self, item: &Declared<BundleSpec>, snapshot: &Snapshot) -> usize {
         let Some(folder) = directory(&item.file, &item.spec.path) else { return 0 };
         below(snapshot, &folder).take(self.left().saturating_add(1)).count()
@@ -146,8 +143,8 @@ impl Room {
         const MAX: usize = limits::LOOKED_PATHS_PER_SOURCE_MAX;
         if paths > self.left() {
             return Err(format!(
-                "the folders of this source's bundles hold more than {MAX} paths, those of each counted; give the \
-                 bundle a smaller folder of its own"
+                "the folders of this source's bundles contain more than {MAX} paths, counted once per \
+                     bundle; move the bundle to a smaller folder of its own"
             ));
         }
         self.looked += paths;
@@ -162,8 +159,8 @@ impl Room {
         const MAX: usize = limits::INPUT_FILES_PER_SOURCE_MAX;
         if self.read + files > MAX {
             return Err(format!(
-                "with its {files} files this source's bundles read more than {MAX}, those of each counted; give the \
-                 bundle a smaller folder of its own"
+                "this bundle's {files} files bring the source over its limit of {MAX} input files, counted \
+                     once per bundle; move the bundle to a smaller folder of its own"
             ));
         }
         self.read += files;

@@ -1,5 +1,4 @@
-//! Digests of inputs follow content and nothing else, and variables resolve as a naive reading of
-//! the layers does.
+//! Tests recipes, input digests, incremental goals and the precedence of variables.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -60,11 +59,11 @@ fn combinations(snapshot: &Snapshot, labels: &[(&str, &str)]) -> Result<Vec<Comb
 }
 
 #[test]
-fn the_digest_of_an_input_follows_its_content() {
+fn input_digest_depends_only_on_content() {
     let plain = bundle("b", "{path: b}");
     let base = digest(&[("drover.yaml", &plain), ("b/a.yaml", "a"), ("x.yaml", "x")]);
     let same = [
-        // Another file that is not the bundle's, another target, another name of the file.
+        // Unrelated files, targets and the name of the declaration file do not affect the digest.
         [("drover.yaml", plain.clone()), ("b/a.yaml", "a".into()), ("x.yaml", "y".into())],
         [
             ("drover.yaml", bundle("b", "{path: b, targets: [{selector: {}}]}")),
@@ -91,7 +90,7 @@ fn the_digest_of_an_input_follows_its_content() {
 }
 
 #[test]
-fn a_bundle_without_rendering_is_held_and_the_others_go_on() {
+fn failed_rendering_holds_only_its_bundle() {
     let files = bundle("a", "{path: a}") + "---\n" + &bundle("b", "{path: b, targets: [{selector: {}}]}");
     let snapshot = snapshot(&[("drover.yaml", &files), ("a/x.yaml", "x"), ("b/x.yaml", "x")]);
     let catalog = catalog(&snapshot);
@@ -115,7 +114,7 @@ fn a_bundle_without_rendering_is_held_and_the_others_go_on() {
     assert_eq!(goals.bundles["main/b"].pairs[0].1.len(), 3);
 }
 
-/// What each combination is rendered from, in short: how, values, patches, early variables, clusters.
+/// Summarizes each combination: engine, values, patches, early variables and clusters.
 fn shapes(bundle: &str, files: &[(&str, &str)], labels: &[(&str, &str)]) -> Vec<String> {
     let mut all = vec![("drover.yaml", bundle)];
     all.extend(files);
@@ -137,7 +136,7 @@ fn shapes(bundle: &str, files: &[(&str, &str)], labels: &[(&str, &str)]) -> Vec<
 }
 
 #[test]
-fn targets_choose_kustomizations_and_the_first_match_decides() {
+fn first_matching_target_chooses_the_kustomization() {
     let text = bundle(
         "b",
         "{path: k, targets: [{selector: {matchLabels: {tier: edge}}, kustomize: {path: overlays/edge}}, \
@@ -158,7 +157,7 @@ fn targets_choose_kustomizations_and_the_first_match_decides() {
 }
 
 #[test]
-fn overrides_and_early_variables_make_as_many_renderings_as_are_used() {
+fn renders_each_used_combination_once() {
     let text = bundle(
         "b",
         "{path: c, variables: {size: {default: 1}, late: {default: x}}, \
@@ -182,12 +181,12 @@ fn overrides_and_early_variables_make_as_many_renderings_as_are_used() {
             format!("helm [{n}] patches=0 early=late=x,size=3 on=[2]"),
         ]
     );
-    // Nobody yet: it is rendered as it stands, so that defects show.
+    // Without clusters, the bundle is rendered with its defaults so that defects are reported.
     assert_eq!(shapes(&text, &files, &[]), [format!("helm [{n}] patches=0 early=late=x,size=1 on=[]")]);
 }
 
 #[test]
-fn what_a_rendering_needs_must_have_a_value_everywhere() {
+fn early_variable_needs_a_value_in_every_cluster() {
     let text = bundle(
         "b",
         "{path: c, variables: {size: {}}, render: {helm: {values: {n: '${size}'}}}, targets: [{selector: {}}], \
@@ -196,12 +195,12 @@ fn what_a_rendering_needs_must_have_a_value_everywhere() {
     let snapshot = snapshot(&[("drover.yaml", &text), ("c/Chart.yaml", "name: c")]);
     let found = combinations(&snapshot, &[("tier", "big"), ("tier", "core")]).unwrap_err();
     assert_eq!(found.len(), 1);
-    assert_eq!(found[0].message, "cluster c1: variable size has no value, which is needed to render");
+    assert_eq!(found[0].message, "cluster c1: variable size has no value; the variable is needed at render time");
     assert_eq!(combinations(&snapshot, &[]).unwrap(), []);
 }
 
 #[test]
-fn charts_of_the_hubs_own_machine_need_a_source_that_is_a_path() {
+fn local_charts_require_a_local_root_source() {
     let chart = "{path: c, render: {helm: {repo: 'https://localhost:9/charts', chart: web, version: 1.2.3}}}";
     let text = bundle("b", chart);
     let lock = "apiVersion: drover.dev/v1alpha1\nkind: Lock\ncharts:\n- {repo: 'https://localhost:9/charts', chart: web, \
@@ -216,11 +215,11 @@ fn charts_of_the_hubs_own_machine_need_a_source_that_is_a_path() {
 }
 
 #[test]
-fn what_runs_is_part_of_the_address() {
+fn program_versions_are_part_of_the_digest() {
     let text = bundle("b", "{path: c}");
     let snapshot = snapshot(&[("drover.yaml", &text), ("c/Chart.yaml", "name: c")]);
     let catalog = catalog(&snapshot);
-    let address = |helm: &str, kube: &str| {
+    let digest_with = |helm: &str, kube: &str| {
         let recipe = &wanted(&catalog, &snapshot, kube.into()).recipes["main/b"];
         let (index, by_number) = (Index::default(), BTreeMap::new());
         let clusters = Clusters { index: &index, by_number: &by_number };
@@ -228,13 +227,13 @@ fn what_runs_is_part_of_the_address() {
         let common = Common::default();
         recipe.combinations(&catalog.bundles["main/b"], &common, clusters, &tools).unwrap()[0].input.digest
     };
-    assert_eq!(address("4.0", "1.33"), address("4.0", "1.33"));
-    assert_ne!(address("4.0", "1.33"), address("4.1", "1.33"));
-    assert_ne!(address("4.0", "1.33"), address("4.0", "1.34"));
+    assert_eq!(digest_with("4.0", "1.33"), digest_with("4.0", "1.33"));
+    assert_ne!(digest_with("4.0", "1.33"), digest_with("4.1", "1.33"));
+    assert_ne!(digest_with("4.0", "1.33"), digest_with("4.0", "1.34"));
 }
 
 #[test]
-fn only_a_bundle_that_asked_is_looked_at_again() {
+fn later_passes_rebuild_only_incomplete_bundles() {
     let text = bundle("a", "{path: a}") + "---\n" + &bundle("b", "{path: b}");
     let files = [
         ("drover.yaml", &*text),
@@ -245,10 +244,10 @@ fn only_a_bundle_that_asked_is_looked_at_again() {
     ];
     let whole = snapshot(&files);
     let catalog = catalog(&whole);
-    let (mut read, mut turns, mut asked) = (whole.clone(), Turns::default(), Vec::new());
+    let (mut read, mut passes, mut asked) = (whole.clone(), Turns::default(), Vec::new());
     read.files.values_mut().for_each(|file| file.bytes = None);
     let last = loop {
-        let wanted = turns.next(&catalog, &read, "1.33".into());
+        let wanted = passes.next(&catalog, &read, "1.33".into());
         if wanted.asks.is_empty() {
             break wanted;
         }
@@ -256,15 +255,15 @@ fn only_a_bundle_that_asked_is_looked_at_again() {
             read.files.insert(path.clone(), whole.files[path].clone());
         }
         asked.extend(wanted.asks);
-        // What the other one is made of is known by now.
+        // Bundle `a` is complete, so later passes must not need its files.
         read.files.remove("a/x.yaml");
     };
     assert_eq!(asked, ["b/kustomization.yaml", "c/kustomization.yaml", "d/kustomization.yaml"]);
-    assert_eq!(last, wanted(&catalog, &whole, "1.33".into()), "in turns or at once");
+    assert_eq!(last, wanted(&catalog, &whole, "1.33".into()), "several passes give the same result as one");
 }
 
 #[test]
-fn charts_that_are_a_whole_repository_are_held_at_a_limit() {
+fn holds_charts_over_the_file_limit() {
     let names = (0..60).map(|at| format!("b{at:02}"));
     let mut text =
         names.map(|name| bundle(&name, "{path: b, render: {helm: {chart: ../c}}}") + "---\n").collect::<String>();
@@ -280,10 +279,10 @@ fn charts_that_are_a_whole_repository_are_held_at_a_limit() {
     assert!(defect.file == "c/Chart.yaml" && defect.message.contains("more than 10000 files"), "{defect}");
 }
 
-/// Its objects would go, though nobody said so.
+/// An empty bundle would delete its objects.
 #[test]
-fn a_path_that_is_no_folder_is_a_defect_and_not_an_empty_bundle() {
-    for (path, said) in [
+fn missing_folder_is_a_defect_not_an_empty_bundle() {
+    for (path, expected) in [
         ("b", "folder b does not exist"),
         ("a/x", "folder a/x does not exist"),
         ("a/x.yaml", "a/x.yaml is a file"),
@@ -294,14 +293,14 @@ fn a_path_that_is_no_folder_is_a_defect_and_not_an_empty_bundle() {
         let snapshot = snapshot(&[("drover.yaml", &files), ("a/x.yaml", "x"), ("a/xy/z.yaml", "x"), ("a.yaml", "x")]);
         let wanted = wanted(&catalog(&snapshot), &snapshot, "1.33".into());
         let messages: Vec<&str> = wanted.defects.iter().map(|defect| &*defect.message).collect();
-        assert_eq!(messages.len(), usize::from(!said.is_empty()), "{path}: {messages:?}");
-        assert!(messages.iter().all(|message| message.starts_with(said)), "{path}: {messages:?}");
-        assert_eq!(wanted.recipes.contains_key("main/a"), said.is_empty(), "{path}");
+        assert_eq!(messages.len(), usize::from(!expected.is_empty()), "{path}: {messages:?}");
+        assert!(messages.iter().all(|message| message.starts_with(expected)), "{path}: {messages:?}");
+        assert_eq!(wanted.recipes.contains_key("main/a"), expected.is_empty(), "{path}");
     }
 }
 
 #[test]
-fn a_bundle_s_own_patches_are_no_manifests_of_it() {
+fn patch_files_are_not_manifests() {
     let over = "[{selector: {}, patches: [{path: sub/other.yaml}]}]";
     let spec = format!("{{path: b, patches: [{{path: fix.yaml}}], overrides: {over}, targets: [{{selector: {{}}}}]}}");
     let declared = bundle("b", &spec);
@@ -318,7 +317,7 @@ fn a_bundle_s_own_patches_are_no_manifests_of_it() {
 }
 
 #[test]
-fn patches_are_taken_up_to_a_limit_and_shared() {
+fn patches_are_limited_and_shared() {
     let patches = |count: usize, path: &str| {
         let list = vec![format!("{{path: {path}}}"); count].join(", ");
         bundle(
@@ -345,7 +344,7 @@ fn patches_are_taken_up_to_a_limit_and_shared() {
 }
 
 #[test]
-fn what_a_file_says_makes_no_defect_long() {
+fn truncates_defects_that_quote_long_input() {
     let name = "n\u{7}".repeat(1_000_000);
     let text = format!("resources: ['{}']", name.replace('\u{7}', "x"));
     let snapshot = snapshot(&[("drover.yaml", &bundle("b", "{path: b}")), ("b/kustomization.yaml", &text)]);
@@ -355,7 +354,7 @@ fn what_a_file_says_makes_no_defect_long() {
     assert!(held.len() < 2 * limits::DEFECT_BYTES_MAX, "{}", held.len());
 }
 
-/// Catalog, recipes and renderings of files, as if everything rendered to what its name says.
+/// The inputs of `goals` for some files, with a fake rendering for each input.
 struct World {
     catalog: Catalog,
     wanted: Wanted,
@@ -368,13 +367,13 @@ impl World {
         let snapshot = snapshot(files);
         let catalog = catalog(&snapshot);
         let wanted = wanted(&catalog, &snapshot, "1.33".into());
-        let mut world = Self { catalog, wanted, renderings: Renderings::default(), clusters: clusters(labels) };
-        let missing = world.goals(None).missing;
+        let mut fixture = Self { catalog, wanted, renderings: Renderings::default(), clusters: clusters(labels) };
+        let missing = fixture.goals(None).missing;
         let done = |input: &RenderInput| {
             (input.digest, Rendering { variant: Digest::of(&input.digest.0), meta: Arc::default() })
         };
-        world.renderings.done = missing.iter().map(done).collect();
-        world
+        fixture.renderings.done = missing.iter().map(done).collect();
+        fixture
     }
 
     fn goals(&self, last: Option<&Self>) -> Goals {
@@ -392,7 +391,7 @@ impl World {
 }
 
 #[test]
-fn only_what_changed_is_worked_out_again_and_it_is_what_all_would_give() {
+fn incremental_goals_equal_full_computation() {
     let two = |a: &str, more: &str| {
         bundle("a", &format!("{{path: a, targets: [{{selector: {a}}}]}}"))
             + "---\n"
@@ -411,7 +410,7 @@ fn only_what_changed_is_worked_out_again_and_it_is_what_all_would_give() {
         (of(&two("{}", ""), "a", &edge), &["main/a", "main/b"][..]),
         (of(&two("{}", ""), "other", &edge), &["main/b"]),
         (of(&two("{matchLabels: {tier: edge}}", ""), "a", &edge), &["main/b"]),
-        // What counts for all of them.
+        // Changes that affect all bundles.
         (of(&two("{}", ""), "a", &[("tier", "edge"), ("tier", "edge")]), &[]),
         (of(&two("{}", ""), "a", &edge[..1]), &[]),
         (of(&two("{}", set), "a", &edge), &[]),
@@ -427,9 +426,9 @@ fn only_what_changed_is_worked_out_again_and_it_is_what_all_would_give() {
 }
 
 proptest! {
-    // Each layer gives `v` or not, to the cluster's tier or to another.
+    // Each layer may set `v`, and may match the cluster's tier.
     #[test]
-    fn the_highest_layer_that_matches_wins(
+    fn highest_matching_layer_wins(
         default in any::<bool>(),
         sets in prop::collection::vec((any::<bool>(), any::<bool>()), 0..4),
         overrides in prop::collection::vec((any::<bool>(), any::<bool>()), 0..4),

@@ -10,28 +10,29 @@ use super::source_recipes::Wanted;
 use crate::source::catalog::{Catalog, directory};
 use crate::source::tree::{Snapshot, is_vendored};
 
-/// The files that no bundle reads and their own does not exclude, each with advice on how to deploy it.
+/// The files that no bundle reads or excludes, each with advice on how to deploy it.
 #[must_use]
 pub fn unlisted(catalog: &Catalog, wanted: &Wanted, snapshot: &Snapshot) -> BTreeMap<String, &'static str> {
     let mut used: BTreeSet<String> =
         wanted.recipes.values().flat_map(Recipe::files).map(|file| file.path.clone()).collect();
-    let mut borders = catalog.boundaries.clone();
+    let mut boundaries = catalog.boundaries.clone();
     for item in catalog.bundles.values() {
         let Some(folder) = directory(&item.file, &item.spec.path) else { continue };
-        let patches = item.spec.overrides.iter().flat_map(|one| &one.patches).chain(&item.spec.patches);
+        let patches =
+            item.spec.overrides.iter().flat_map(|override_spec| &override_spec.patches).chain(&item.spec.patches);
         used.extend(patches.filter_map(|patch| join(&folder, patch.get("path")?.as_str()?)));
-        borders.insert(folder);
+        boundaries.insert(folder);
     }
     let mut found = BTreeMap::new();
     for (name, recipe) in &wanted.recipes {
         let Some(Ok(exclude)) = catalog.bundles.get(name).map(|item| globset(&item.spec.exclude)) else { continue };
-        let is_plain = recipe.ways.iter().any(|way| way.how == How::Manifests);
+        let is_plain = recipe.ways.iter().any(|engine_input| engine_input.how == How::Manifests);
         for (path, file) in below(snapshot, &recipe.path) {
             if !file.mode.is_file()
                 || used.contains(path)
                 || snapshot.declares(path)
                 || is_vendored(path)
-                || is_beyond(path, &recipe.path, &borders)
+                || is_beyond(path, &recipe.path, &boundaries)
                 || relative(path, &recipe.path).is_none_or(|path| exclude.is_match(path))
             {
                 continue;

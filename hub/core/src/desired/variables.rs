@@ -1,5 +1,5 @@
-//! Where the value of a variable comes from. Lowest first: the bundle's default, the variable sets
-//! in the order of their files, the bundle's overrides in their order, the cluster.
+//! Resolves the value of a variable for a cluster. From lowest to highest precedence: the bundle's default, variable
+//! sets in file order, the bundle's overrides in order, and the Cluster.
 
 use std::collections::BTreeMap;
 
@@ -12,25 +12,22 @@ use crate::source::catalog::spec::{BundleSpec, ClusterSpec, HealthCheckSpec, Rol
 use crate::source::catalog::{Catalog, DEFAULT_POLICY, Declared, Scalar};
 use crate::source::selector::Index;
 
-/// What one place gives to some clusters.
+/// Values from one declaration, and the clusters that they apply to.
 #[derive(Clone, Debug)]
 pub struct Layer<'a> {
-    /// What kind of place: `default`, `VariableSet edge`, `override 1`.
+    /// For display: `default`, `VariableSet edge` or `override 1`.
     pub place: String,
-    /// Its file, relative to the source's path.
+    /// Relative to the source's path.
     pub file: &'a str,
-    /// Its line.
     pub line: u32,
-    /// Lines of single values, where they are known.
+    /// The line of each value, if known.
     lines: BTreeMap<&'a str, u32>,
-    /// To which clusters.
     clusters: RoaringBitmap,
-    /// What it gives.
     values: BTreeMap<&'a str, &'a Scalar>,
 }
 
-/// What the clusters of a fleet are given, whichever source says it: the first that declares a
-/// cluster counts, and variable sets and health checks of later sources win.
+/// The declarations that apply across sources. The first source to declare a cluster wins; for variable sets and health
+/// checks, later sources take precedence.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Common<'a> {
     clusters: BTreeMap<&'a str, &'a Declared<ClusterSpec>>,
@@ -40,7 +37,7 @@ pub struct Common<'a> {
 }
 
 impl<'a> Common<'a> {
-    /// From the catalogs of all sources, the root's first.
+    /// Merges the catalogs of all sources. The root source must come first.
     #[must_use]
     pub fn of(catalogs: impl IntoIterator<Item = &'a Catalog>) -> Self {
         let mut common = Self::default();
@@ -56,53 +53,49 @@ impl<'a> Common<'a> {
         common
     }
 
-    /// How bundles reach the clusters that name no policy, and whose source has none for them.
+    /// The policy for bundles that name none and whose own source has no default.
     #[must_use]
     pub fn default_policy(&self) -> Option<&'a RolloutPolicySpec> {
         self.default_policy
     }
 
-    /// The fleet's health checks, of which later ones win.
+    /// Later checks take precedence.
     #[must_use]
     pub fn health_checks(&self) -> &[&'a Declared<HealthCheckSpec>] {
         &self.health_checks
     }
 }
 
-/// The layers of one bundle, the highest first, below the clusters' own values.
+/// The layers of one bundle, highest precedence first. A Cluster's own values override them all.
 #[derive(Clone, Debug)]
 pub struct Layers<'a> {
     common: &'a Common<'a>,
     layers: Vec<Layer<'a>>,
 }
 
-/// A value, and where it comes from. Values of variables are no secrets: they are shown to whoever may read, and never
-/// logged.
+/// A value and its origin. Variable values are not secrets: anyone with read access sees them. They are never logged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resolved {
-    /// The value.
     pub value: Value,
-    /// What kind of place it stands in.
+    /// For display, as in [`Layer::origin`].
     pub place: String,
-    /// The file of that place, relative to the source's path; empty for the cluster itself.
+    /// Relative to the source's path; empty for the built-in `cluster.*` variables.
     pub file: String,
-    /// Its line.
     pub line: u32,
 }
 
-/// The layers of one bundle, over the clusters of an index.
 #[must_use]
 pub fn layers<'a>(common: &'a Common<'a>, bundle: &'a Declared<BundleSpec>, index: &Index) -> Layers<'a> {
     let names = &bundle.spec.variables;
     let mut layers = Vec::new();
-    for (at, over) in bundle.spec.overrides.iter().enumerate().rev() {
+    for (at, override_spec) in bundle.spec.overrides.iter().enumerate().rev() {
         layers.push(Layer {
             place: format!("override {}", at + 1),
             file: &bundle.file,
             line: bundle.line_of(&format!("spec.overrides.{at}")),
             lines: BTreeMap::new(),
-            clusters: index.select(&over.selector),
-            values: over.variables.iter().map(|(name, value)| (&**name, value)).collect(),
+            clusters: index.select(&override_spec.selector),
+            values: override_spec.variables.iter().map(|(name, value)| (&**name, value)).collect(),
         });
     }
     for set in common.variable_sets.iter().rev() {
@@ -119,7 +112,7 @@ pub fn layers<'a>(common: &'a Common<'a>, bundle: &'a Declared<BundleSpec>, inde
             });
         }
     }
-    let defaults = names.iter().filter_map(|(name, one)| Some((&**name, one.default.as_ref()?)));
+    let defaults = names.iter().filter_map(|(name, spec)| Some((&**name, spec.default.as_ref()?)));
     let line_of = |name: &str| bundle.line_of(&format!("spec.variables.{name}"));
     layers.push(Layer {
         place: "default".into(),
@@ -134,11 +127,11 @@ pub fn layers<'a>(common: &'a Common<'a>, bundle: &'a Declared<BundleSpec>, inde
 }
 
 impl Layers<'_> {
-    /// The value of a name in a cluster; `None` where nothing gives one.
+    /// The value of a variable in a cluster; `None` if no layer sets it.
     #[must_use]
     pub fn value(&self, name: &str, cluster: &ClusterFacts) -> Option<Value> {
-        if let Some(own) = own_fact(name, cluster) {
-            return own;
+        if let Some(builtin) = own_fact(name, cluster) {
+            return builtin;
         }
         if let Some(declared) = self.common.clusters.get(&*cluster.name)
             && let Some(value) = declared.spec.variables.get(name)
@@ -148,19 +141,18 @@ impl Layers<'_> {
         self.layer(name, cluster.number).map(|(_, value)| value.0.clone())
     }
 
-    /// The value of a name in a cluster, with where it comes from.
+    /// Like [`Self::value`], with the value's origin.
     #[must_use]
     pub fn resolve(&self, name: &str, cluster: &ClusterFacts) -> Option<Resolved> {
         self.resolve_all(name, cluster).into_iter().next()
     }
 
-    /// All values that are given to a name in a cluster, with where each comes from: the first counts, and stands over
-    /// the others.
+    /// Every value that is set for a variable in a cluster, highest precedence first.
     #[must_use]
     pub fn resolve_all(&self, name: &str, cluster: &ClusterFacts) -> Vec<Resolved> {
-        if let Some(own) = own_fact(name, cluster) {
+        if let Some(builtin) = own_fact(name, cluster) {
             let place = || "the cluster itself".to_owned();
-            return own
+            return builtin
                 .map(|value| Resolved { value, place: place(), file: String::new(), line: 0 })
                 .into_iter()
                 .collect();
@@ -191,7 +183,7 @@ impl Layers<'_> {
     }
 }
 
-/// `cluster.name` and `cluster.labels.x`; the outer `None` for every other name.
+/// Resolves the built-in `cluster.name` and `cluster.labels.KEY`. The outer `None` means that the name is not built in.
 fn own_fact(name: &str, cluster: &ClusterFacts) -> Option<Option<Value>> {
     let fact = name.strip_prefix(CLUSTER)?.strip_prefix('.')?;
     Some(match fact.strip_prefix("labels.") {
@@ -201,8 +193,7 @@ fn own_fact(name: &str, cluster: &ClusterFacts) -> Option<Option<Value>> {
     })
 }
 
-/// The variables of one cluster, for the names that the objects use; those without a value are
-/// left out.
+/// The values of `names` in one cluster. Names without a value are omitted.
 #[must_use]
 pub fn needed_variables<'n>(
     layers: &Layers<'_>,

@@ -1,26 +1,24 @@
-//! What the snapshots declare: clusters, variable sets, bundles, rollout policies, health checks and
-//! further sources.
+//! The catalog: the clusters, variable sets, bundles, rollout policies, health checks and sources that a commit
+//! declares.
 //!
-//! [`parse`] reads the declarations of one snapshot. A document that is wrong never affects
-//! another one, and never replaces what was there before: the last good form stays, and where it
-//! is a bundle, the bundle is held.
+//! [`parse`] reads the declarations of one snapshot. An invalid document never affects another document and never
+//! replaces its own last valid version. That version stays in the catalog and, if it is a bundle, the bundle is held.
 //!
-//! **Invariant:** nothing that is written is ignored in silence. A field that is unknown is a
-//! defect.
+//! **Invariant:** nothing in a declaration is silently ignored. An unknown field is a defect.
 
-mod references;
 mod amount;
-mod validate;
 mod cycles;
 mod document;
 mod guard;
-mod permissions;
 mod parse;
+mod permissions;
 mod policy_spec;
+mod references;
 mod scalar;
 mod schema;
 mod source_spec;
 pub mod spec;
+mod validate;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,86 +28,81 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 pub use amount::{Amount, Span};
-pub use validate::url as check_url;
 pub use guard::{Allowance, Guard, GuardSpec};
 pub(crate) use parse::directory;
 pub use parse::{Cache, Parsed, parse, parse_within};
 pub use scalar::{SCALAR, Scalar};
 pub use schema::schemas;
+pub use validate::url as check_url;
 
 use spec::{BundleSpec, ClusterSpec, HealthCheckSpec, May, RolloutPolicySpec, SourceSpec, VariableSetSpec};
 
-/// The `apiVersion` of everything that Drover reads.
+/// The `apiVersion` of all declarations.
 pub const API_VERSION: &str = "drover.dev/v1alpha1";
 
-/// The rollout policy of bundles that name none, where their source or the root source has one of this name.
+/// Bundles that name no rollout policy use the one with this name, from their own source or else from the root source.
 pub(crate) const DEFAULT_POLICY: &str = "default";
 
-/// What the snapshots declare. Full names are `source/name`; clusters have one name for all.
+/// The declarations of one source. Full names have the form `source/name`; cluster names are global.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Catalog {
-    /// By name.
     pub clusters: BTreeMap<String, Declared<ClusterSpec>>,
-    /// In the order of their files; later ones win.
+    /// In file order; later sets take precedence.
     pub variable_sets: Vec<Declared<VariableSetSpec>>,
-    /// In the order of their files; later ones win.
+    /// In file order; later checks take precedence.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub health_checks: Vec<Declared<HealthCheckSpec>>,
-    /// By full name. One that is in `held` too is the last good form.
+    /// By full name. A bundle that is also in `held` is the last valid version.
     pub bundles: BTreeMap<String, Declared<BundleSpec>>,
     /// By full name.
     pub policies: BTreeMap<String, Declared<RolloutPolicySpec>>,
-    /// Further sources, by name.
+    /// Additional sources, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub sources: BTreeMap<String, Declared<SourceSpec>>,
-    /// What this source may do, where the root source says it; `None` is the root source itself.
+    /// The permissions that the root source grants to this source; `None` for the root source itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub may: Option<May>,
-    /// Bundles, by full name, of which the declaration is defective, and why: their goal stays
-    /// what it was. Those without a last good form are in no other list.
+    /// Bundles with an invalid declaration, by full name, with the reason. They keep their previous goal. A bundle
+    /// without a last valid version appears only here.
     pub held: BTreeMap<String, String>,
-    /// Written by versions that knew no rollouts, and without a meaning.
+    /// Unused. Accepted because versions without rollouts wrote it.
     #[serde(default, skip_serializing)]
     held_policies: IgnoredAny,
-    /// Directories of bundles that are declared and cannot be read: no other bundle's files lie
-    /// there.
+    /// Directories of bundles whose declaration is invalid. Other bundles must not pick up files there.
     pub boundaries: BTreeSet<String>,
 }
 
-/// One declaration, and where it stands.
+/// A declaration and its location.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Declared<S> {
-    /// The source that declares it.
     pub source: String,
-    /// Its own name, without the source.
+    /// Without the source prefix.
     pub name: String,
-    /// The file, relative to the source's path.
+    /// Relative to the source's path.
     pub file: String,
-    /// The line of the document, from 1.
+    /// The first line of the document, starting at 1.
     pub line: u32,
-    /// The labels of its metadata.
     pub labels: BTreeMap<String, String>,
-    /// Lines of its fields, by path: `spec.rollout`, `spec.dependsOn.0`.
+    /// The line of each field, by a path such as `spec.rollout` or `spec.dependsOn.0`.
     pub lines: BTreeMap<String, u32>,
-    /// What it says.
     pub spec: S,
 }
 
-/// Something wrong with what a source declares, or, as a note, worth knowing.
+/// An error in a source or, if `note` is set, a warning.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Defect {
-    /// The file, relative to the source's path; empty for the source as a whole.
+    /// Relative to the source's path; empty if the defect concerns the whole source.
     pub file: String,
-    /// The line, from 1; 0 for the file as a whole.
+    /// Starts at 1; 0 if the defect concerns the whole file.
     pub line: u32,
-    /// What is wrong and what to do, for people. Never object content.
+    /// The problem and the next step. Never contains object content.
     pub message: String,
-    /// The bundle that is held for it, by full name.
+    /// The full name of the bundle that this defect holds.
     pub bundle: Option<String>,
-    /// Whether it is a note, which holds nothing.
+    /// A note is informational and holds no bundle.
     pub note: bool,
 }
 
@@ -117,26 +110,21 @@ impl Catalog {
     /// The bytes that are stored and digested.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        // Writing plain maps to memory has no way to fail; an empty result would not decode.
+        // Serializing plain maps cannot fail. If it did, the empty result would fail to decode.
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// Reads what [`Catalog::encode`] wrote.
-    ///
-    /// # Errors
-    /// The bytes are no catalog of this version.
     pub fn decode(bytes: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(bytes)
     }
 
-    /// Whether a cluster with these labels exists for the source's bundles.
+    /// Whether the source's bundles may target a cluster with these labels.
     #[must_use]
     pub fn sees(&self, labels: &BTreeMap<String, String>) -> bool {
         self.may.as_ref().is_none_or(|may| may.sees(labels))
     }
 
-    /// The rollout policy that a bundle names, or the one called `default` of its source. `None`: the built-in one, or
-    /// one that is not there.
+    /// The policy that a bundle names, or else its source's `default` policy. `None` if the source has no such policy.
     #[must_use]
     pub fn policy_of(&self, bundle: &Declared<BundleSpec>) -> Option<&Declared<RolloutPolicySpec>> {
         let name = bundle.spec.rollout.as_deref().unwrap_or(DEFAULT_POLICY);
@@ -145,19 +133,19 @@ impl Catalog {
 }
 
 impl<S> Declared<S> {
-    /// Its full name, `source/name`.
+    /// `source/name`.
     #[must_use]
     pub fn full_name(&self) -> String {
         full_name(&self.source, &self.name)
     }
 
-    /// The line of a field, or of the document where the field is left out.
+    /// The line of a field, or of the document if the field is absent.
     #[must_use]
     pub fn line_of(&self, path: &str) -> u32 {
         self.lines.get(path).copied().unwrap_or(self.line)
     }
 
-    /// A defect at one of its fields.
+    /// A defect located at the field `path`.
     #[must_use]
     pub fn defect(&self, path: &str, message: impl Into<String>) -> Defect {
         Defect { file: self.file.clone(), line: self.line_of(path), message: message.into(), bundle: None, note: false }
@@ -165,14 +153,14 @@ impl<S> Declared<S> {
 }
 
 impl Defect {
-    /// The same defect, which holds a bundle.
+    /// Marks this defect as holding `bundle`.
     #[must_use]
     pub fn holding(self, bundle: &str) -> Self {
         Self { bundle: Some(bundle.into()), ..self }
     }
 
-    /// The same defect as it is kept and shown: on one line, without control characters, and of a length
-    /// that can be read, whatever the file says that it quotes.
+    /// Prepares the defect for storage and display. It may quote arbitrary input, so it is stripped of control
+    /// characters and truncated.
     #[must_use]
     pub fn shown(mut self) -> Self {
         const MAX: usize = limits::DEFECT_BYTES_MAX;
@@ -181,7 +169,6 @@ impl Defect {
         self
     }
 
-    /// The same words as a note.
     #[must_use]
     pub fn as_note(self) -> Self {
         Self { note: true, ..self }
@@ -199,8 +186,8 @@ impl std::fmt::Display for Defect {
     }
 }
 
-/// A text for people: without control characters, and cut in its middle where it is longer than so many
-/// bytes, since what matters stands at either end.
+/// Replaces control characters and truncates the text to `bytes_max`. The middle is cut, because both ends tend to
+/// matter.
 #[must_use]
 pub fn shown(text: &str, bytes_max: usize) -> String {
     const CUT: &str = " … ";
@@ -213,30 +200,27 @@ pub fn shown(text: &str, bytes_max: usize) -> String {
     format!("{}{CUT}{}", clean(&text[..head]), clean(&text[tail..]))
 }
 
-/// A full name from a source and a name that may itself be full.
+/// Prefixes `name` with the source unless it already has a prefix.
 #[must_use]
 pub fn full_name(source: &str, name: &str) -> String {
     if name.contains('/') { name.into() } else { format!("{source}/{name}") }
 }
 
-/// The service account that a bundle names: `name`, in the bundle's namespace, or `namespace/name`.
-///
-/// # Errors
-/// It names none, as a sentence.
+/// Parses a bundle's `serviceAccount`: either `namespace/name`, or `name` in the bundle's namespace.
 pub fn service_account(text: &str, namespace: Option<&str>) -> Result<ServiceAccount, String> {
     let (namespace, name) = match (text.split_once('/'), namespace) {
         (Some((namespace, name)), _) => (namespace, name),
         (None, Some(namespace)) => (namespace, text),
         (None, None) => {
             return Err(format!(
-                "the bundle has no namespace in which {text:?} could lie: give it one, or write NAMESPACE/{text}"
+                "service account {text:?} has no namespace; set the bundle's namespace, or write NAMESPACE/{text}"
             ));
         }
     };
     name::check_label("namespace", namespace, 63).map_err(|error| error.to_string())?;
-    // Names of service accounts may have dots.
+    // Service account names may contain dots.
     if name.len() > 253 {
-        return Err("the name of the service account is longer than 253 bytes".into());
+        return Err("the service account name is longer than 253 bytes".into());
     }
     for part in name.split('.') {
         name::check_label("service account", part, 253).map_err(|error| error.to_string())?;

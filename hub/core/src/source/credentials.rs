@@ -1,5 +1,5 @@
-//! Credentials by name: what a server is told, and whom to trust. They are read in one place and
-//! handed to whoever talks to that server; nothing that prints them shows a secret.
+//! Named credentials for Git servers and chart repositories: a login, trusted CAs and a client certificate. Their
+//! `Debug` output never contains a secret.
 
 use std::fmt;
 
@@ -7,16 +7,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
 
-/// What a server that is asked over HTTP is told.
+/// HTTP authentication.
 #[derive(Clone)]
 pub enum Login {
-    /// User and password; a token is one.
-    Basic {
-        /// The user.
-        user: String,
-        /// The password.
-        password: Zeroizing<String>,
-    },
+    /// An access token is passed as the password.
+    Basic { user: String, password: Zeroizing<String> },
     /// A token for `Authorization: Bearer`.
     Bearer(Zeroizing<String>),
 }
@@ -31,7 +26,7 @@ impl Login {
         }
     }
 
-    /// Its secret alone, so that it can be looked for in what is about to be shown.
+    /// The password or token, so that it can be redacted from messages.
     #[must_use]
     pub fn secret(&self) -> &str {
         match self {
@@ -40,25 +35,22 @@ impl Login {
     }
 }
 
-/// User and password as HTTP and the files of registries have them.
+/// Encodes `user:password` as base64, as in HTTP Basic authentication and Docker config files.
 #[must_use]
 pub fn pair(user: &str, password: &str) -> Zeroizing<String> {
     let pair = Zeroizing::new(format!("{user}:{password}"));
     Zeroizing::new(STANDARD.encode(pair.as_bytes()))
 }
 
-/// One set of credentials.
 #[derive(Clone, Default)]
 pub struct Access {
-    /// Its name.
     pub name: String,
-    /// Where it lies, for people.
+    /// Where the credentials are stored, for messages.
     pub place: String,
-    /// What the server is told.
     pub login: Option<Login>,
-    /// The CAs that alone are trusted, in PEM.
+    /// CA certificates in PEM. If set, no others are trusted.
     pub authorities: Option<Vec<u8>>,
-    /// A certificate with its chain and its key, both in PEM.
+    /// A client certificate chain and its key, both in PEM.
     pub client: Option<(Vec<u8>, Zeroizing<Vec<u8>>)>,
 }
 
@@ -73,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_printed_shows_no_secret() {
+    fn debug_output_has_no_secret() {
         let login = Login::Basic { user: "ada".into(), password: Zeroizing::new("hunter2".into()) };
         assert_eq!(*login.header(), "Basic YWRhOmh1bnRlcjI=");
         let access = Access { name: "charts".into(), login: Some(login), ..Access::default() };

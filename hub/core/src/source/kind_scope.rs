@@ -1,19 +1,16 @@
-//! Which built-in kinds lie in a namespace, and which in the cluster's own scope.
+//! Lists which built-in kinds are namespaced and which are cluster-scoped.
 //!
-//! The tables come from the OpenAPI document of Kubernetes 1.36, with what older versions had.
+//! The tables come from the OpenAPI document of Kubernetes 1.36, plus kinds that older versions had.
 
 use proto_model::GroupKind;
 
-/// Where objects of a kind lie.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
-    /// In no namespace.
     Cluster,
-    /// Each in a namespace.
     Namespaced,
 }
 
-/// Kinds of the cluster's scope, by group.
+/// Cluster-scoped kinds, by API group.
 const CLUSTER: &[(&str, &[&str])] = &[
     ("", &["Namespace", "Node", "PersistentVolume"]),
     (
@@ -44,7 +41,7 @@ const CLUSTER: &[(&str, &[&str])] = &[
     ("storagemigration.k8s.io", &["StorageVersionMigration"]),
 ];
 
-/// Kinds of which each object lies in a namespace, by group.
+/// Namespaced kinds, by API group.
 const NAMESPACED: &[(&str, &[&str])] = &[
     (
         "",

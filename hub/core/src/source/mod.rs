@@ -1,8 +1,10 @@
 //! Reads the files of a commit into a catalog of clusters, bundles and policies.
+//!
+//! This module holds only values, and imports nothing else from this crate.
 
-pub mod kind_scope;
 pub mod catalog;
 pub mod credentials;
+pub mod kind_scope;
 pub mod selector;
 pub mod tree;
 pub mod window;

@@ -1,4 +1,4 @@
-//! Which clusters: Kubernetes label selectors, and an index that answers them with bitmaps.
+//! Kubernetes label selectors, and a bitmap index that evaluates them over all clusters.
 
 use std::collections::BTreeMap;
 
@@ -7,63 +7,57 @@ use roaring::RoaringBitmap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A label selector as in Kubernetes: everything in it must hold; an empty one matches all.
+/// A Kubernetes label selector. All requirements must be met; an empty selector matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Selector {
-    /// Labels that must be there with exactly these values.
+    /// Labels that must have exactly these values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub match_labels: BTreeMap<String, String>,
-    /// Conditions that must hold.
+    /// Requirements that must all be met.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub match_expressions: Vec<Expression>,
 }
 
-/// One condition on one label.
+/// A requirement on one label.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Expression {
-    /// Name of the label.
+    /// The label key.
     pub key: String,
-    /// What must hold.
+    /// How to compare the label with `values`.
     pub operator: Operator,
-    /// Values, for `In` and `NotIn` alone.
+    /// Values for `In` and `NotIn`. Must be empty for the other operators.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub values: Vec<String>,
 }
 
-/// What must hold of a label.
+/// A label selector operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum Operator {
-    /// It has one of the values.
+    /// The label has one of the values.
     In,
-    /// It has none of the values, or is not there.
+    /// The label is absent or has none of the values.
     NotIn,
-    /// It is there.
+    /// The label is present.
     Exists,
-    /// It is not there.
+    /// The label is absent.
     DoesNotExist,
 }
 
-/// A selector that Kubernetes would refuse.
+/// A selector that Kubernetes would reject.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadSelector {
-    /// `In` or `NotIn` without values.
     #[error("matchExpressions on {0:?}: In and NotIn need values")]
     NoValues(String),
-    /// `Exists` or `DoesNotExist` with values.
     #[error("matchExpressions on {0:?}: Exists and DoesNotExist take no values")]
     Values(String),
-    /// A key or value that no label can have.
+    /// An invalid label key or value.
     #[error("{0}")]
     Label(String),
 }
 
 impl Selector {
-    /// Checks what the types alone cannot.
-    ///
-    /// # Errors
-    /// The first rule that it breaks.
     pub fn check(&self) -> Result<(), BadSelector> {
         for (key, value) in &self.match_labels {
             check_label(key, value).map_err(BadSelector::Label)?;
@@ -86,7 +80,7 @@ impl Selector {
         Ok(())
     }
 
-    /// The same as rules, one for each label that it names.
+    /// Converts the selector to the form that spokes evaluate.
     #[must_use]
     pub fn rules(&self) -> Vec<LabelRule> {
         let labels = self.match_labels.iter().map(|(key, value)| (key, LabelTest::In(vec![value.clone()])));
@@ -102,7 +96,6 @@ impl Selector {
         labels.chain(others).map(|(key, is)| LabelRule { key: key.clone(), is }).collect()
     }
 
-    /// Whether some labels match.
     #[must_use]
     pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
         self.match_labels.iter().all(|(key, value)| labels.get(key) == Some(value))
@@ -118,12 +111,9 @@ impl Selector {
     }
 }
 
-/// Checks a label by the rules of Kubernetes.
-///
-/// # Errors
-/// The rule that it breaks, as a sentence.
+/// Validates a label key and value by the rules of Kubernetes.
 pub fn check_label(key: &str, value: &str) -> Result<(), String> {
-    let word = |text: &str| {
+    let is_valid_name = |text: &str| {
         let bytes = text.as_bytes();
         let edge = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
         bytes.len() <= 63
@@ -132,21 +122,21 @@ pub fn check_label(key: &str, value: &str) -> Result<(), String> {
             && bytes.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(byte))
     };
     let (prefix, name) = key.split_once('/').map_or((None, key), |(p, n)| (Some(p), n));
-    let good_prefix = prefix.is_none_or(|prefix| {
+    let is_valid_prefix = prefix.is_none_or(|prefix| {
         !prefix.is_empty()
             && prefix.len() <= 253
             && prefix.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"-.".contains(&b))
     });
-    if !word(name) || !good_prefix {
-        return Err(format!("{key:?} cannot be the name of a label"));
+    if !is_valid_name(name) || !is_valid_prefix {
+        return Err(format!("{key:?} is not a valid label key"));
     }
-    if !value.is_empty() && !word(value) {
-        return Err(format!("{value:?} cannot be the value of label {key}"));
+    if !value.is_empty() && !is_valid_name(value) {
+        return Err(format!("{value:?} is not a valid value for label {key}"));
     }
     Ok(())
 }
 
-/// Labels of all clusters, by label. Clusters are numbers.
+/// The cluster numbers for each label key and value.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Index {
     all: RoaringBitmap,
@@ -163,7 +153,7 @@ impl Index {
         }
     }
 
-    /// Takes a cluster out; `labels` are those that it was put in with.
+    /// Removes a cluster. `labels` must be those that it was inserted with.
     pub fn remove(&mut self, cluster: u32, labels: &BTreeMap<String, String>) {
         self.all.remove(cluster);
         for (key, value) in labels {
@@ -182,13 +172,11 @@ impl Index {
         }
     }
 
-    /// All clusters.
     #[must_use]
     pub fn all(&self) -> &RoaringBitmap {
         &self.all
     }
 
-    /// The clusters that a selector matches.
     #[must_use]
     pub fn select(&self, selector: &Selector) -> RoaringBitmap {
         let mut found = self.all.clone();

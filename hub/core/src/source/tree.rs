@@ -1,36 +1,34 @@
-//! The tree of one commit, as a value: paths, object ids, and the files that were asked for.
+//! The file tree of one commit as a value: paths, blob ids, and the content of the files that were requested.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::limits;
 
-/// The tree of one commit below the path of its source.
+/// The tree of one commit, below the source's path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
     /// The full commit id; empty for a working tree.
     pub commit: String,
-    /// By path, relative to the source's path, with `/` and without a leading one.
+    /// Keys are relative to the source's path, separated by `/` and without a leading slash.
     pub files: BTreeMap<String, File>,
-    /// Paths of which the content was asked for: one that is here and has none is too large, or
-    /// no file.
+    /// Paths whose content was requested. One that still has no content is too large or not a file.
     pub asked: BTreeSet<String>,
-    /// What the repository says of its submodules; read where there are any.
+    /// Read only if the tree has submodules.
     pub modules: Modules,
 }
 
-/// Where `.gitmodules` names submodules.
+/// The locations of submodule entries in `.gitmodules`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Modules {
-    /// Path of that file, seen from the source's path: `../.gitmodules` for a source in a folder.
+    /// The path of `.gitmodules` relative to the source's path, such as `../.gitmodules`.
     pub file: String,
-    /// Lines, from 1, by the path of the submodule, relative to the source's path.
+    /// The line of each submodule, by its path relative to the source's path.
     pub lines: BTreeMap<String, u32>,
 }
 
 impl Modules {
-    /// From the content of `.gitmodules`, for a source that lies in `folder` of its repository; empty
-    /// for its root.
+    /// Parses `.gitmodules` for a source in `folder` of its repository (empty for the root).
     #[must_use]
     pub fn read(bytes: &[u8], folder: &str) -> Self {
         let folder: Vec<&str> = folder.split('/').filter(|part| !part.is_empty() && *part != ".").collect();
@@ -46,48 +44,42 @@ impl Modules {
         modules
     }
 
-    /// File and line to show for a submodule, and what is wrong: there where it is named, else at its
-    /// own path, with a word on that.
+    /// The file, line and message of a defect about a submodule: its entry in `.gitmodules` if it has one, or else its
+    /// own path.
     pub(crate) fn place(&self, path: &str, message: &str) -> (String, u32, String) {
         match self.lines.get(path) {
             Some(line) => (self.file.clone(), *line, format!("{path} {message}")),
-            None => (path.to_owned(), 0, format!("{message} ({GIT_MODULES} does not name it)")),
+            None => (path.to_owned(), 0, format!("{message} (not listed in {GIT_MODULES})")),
         }
     }
 }
 
-/// The file in which a repository names its submodules.
 pub const GIT_MODULES: &str = ".gitmodules";
 
-/// One entry of the tree that is not itself a tree.
+/// A tree entry other than a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
-    /// Git's id of the content, hexadecimal: equal ids mean equal content.
+    /// The Git blob id in hexadecimal. Equal ids mean equal content.
     pub id: String,
-    /// What kind of entry it is.
     pub mode: Mode,
-    /// The content, where it was asked for and is within `limits::FILE_BYTES_MAX`.
+    /// The content, if it was requested and is within `limits::FILE_BYTES_MAX`.
     pub bytes: Option<Arc<[u8]>>,
 }
 
-/// What an entry of a tree is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Mode {
-    /// A file.
     Regular,
-    /// A file that may be run.
     Executable,
     /// A symbolic link; its content is the target.
     Symlink,
-    /// A commit of another repository; it has no content here.
+    /// Has no content in this repository.
     Submodule,
-    /// Whatever stands there, its name is no UTF-8 text, has control characters, is too long, or
-    /// none that a file can have. It is not read, and its path is only for people.
+    /// An entry whose name is not UTF-8, has control characters, is too long or is reserved. It is never read, and its
+    /// path is for display only.
     Unnamed,
 }
 
 impl Mode {
-    /// Whether the entry is a file with content of its own.
     #[must_use]
     pub fn is_file(self) -> bool {
         matches!(self, Self::Regular | Self::Executable)
@@ -106,24 +98,22 @@ impl Snapshot {
         is_declaration(path) && (path.ends_with(".yaml") || self.read("drover.yml").is_some_and(opts_in))
     }
 
-    /// The content of a file, where it was asked for.
     #[must_use]
     pub fn read(&self, path: &str) -> Option<&Arc<[u8]>> {
         self.files.get(path)?.bytes.as_ref()
     }
 }
 
-/// The path of an entry of a folder, which is empty or ends with `/`, and whether it can be one;
-/// where not, it is only for people. Paths go to terminals and logs, so control characters have no
-/// place in them.
+/// Joins `folder` (empty, or ending in `/`) and an entry's name, and returns whether the name is valid. An invalid name
+/// is escaped, because paths are printed to terminals and logs.
 #[must_use]
 pub fn path_of(folder: &str, name: &[u8]) -> (String, bool) {
     let is_long = folder.len() + name.len() > limits::TREE_PATH_BYTES_MAX;
     match std::str::from_utf8(name) {
         Ok(text) if !is_long && is_name(text) => (format!("{folder}{text}"), true),
         _ => {
-            let shown: String = String::from_utf8_lossy(name).escape_default().take(80).collect();
-            (format!("{folder}{shown}"), false)
+            let escaped: String = String::from_utf8_lossy(name).escape_default().take(80).collect();
+            (format!("{folder}{escaped}"), false)
         }
     }
 }
@@ -158,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn submodules_are_named_by_their_paths() {
+    fn locates_submodules_in_gitmodules() {
         let text =
             b"[submodule \"a\"]\n\tpath = fleet/vendor/a\n\turl = https://h/a\n[submodule \"b\"]\n  path=\"other/b\"\n";
         let root = Modules::read(text, "");
@@ -167,21 +157,21 @@ mod tests {
         let below = Modules::read(text, "/fleet/");
         assert_eq!(below.lines, [("vendor/a".to_owned(), 2)].into());
         assert_eq!(below.place("vendor/a", "is one"), ("../.gitmodules".into(), 2, "vendor/a is one".into()));
-        let unnamed = ("x".into(), 0, "is one (.gitmodules does not name it)".into());
+        let unnamed = ("x".into(), 0, "is one (not listed in .gitmodules)".into());
         assert_eq!(below.place("x", "is one"), unnamed);
     }
 
     #[test]
-    fn what_cannot_be_a_path_is_shown_without_harm() {
+    fn escapes_invalid_names() {
         assert_eq!(path_of("a/", "ü b.yaml".as_bytes()), ("a/ü b.yaml".to_owned(), true));
-        for (name, shown) in [
+        for (name, escaped) in [
             (&b"x\xff"[..], "a/x\\u{fffd}"),
             (b"two\nlines", "a/two\\nlines"),
             (b"\x1b[31mred", "a/\\u{1b}[31mred"),
             (b"..", "a/.."),
             (b".GIT", "a/.GIT"),
         ] {
-            assert_eq!(path_of("a/", name), (shown.to_owned(), false));
+            assert_eq!(path_of("a/", name), (escaped.to_owned(), false));
         }
         assert!(!path_of(&format!("{}/", "d".repeat(limits::TREE_PATH_BYTES_MAX)), b"x").1);
     }

@@ -1,8 +1,8 @@
-//! YAML and JSON as kubectl reads them, with the line of every node.
+//! Parses YAML and JSON the way kubectl does, and records the line of every node.
 //!
-//! kubectl reads YAML 1.1 through go-yaml 2: `yes` and `on` are booleans, `0644` is octal, `1_000`
-//! is a number. A reader for YAML 1.2 would send something else than `kubectl apply` does. Two
-//! things are stricter here: a key that occurs twice and a key that is a fraction are errors.
+//! kubectl reads YAML 1.1 through go-yaml 2: `yes` and `on` are booleans, `0644` is octal and `1_000` is a number. A
+//! YAML 1.2 parser would apply different objects than `kubectl apply`. This parser is stricter in two ways: duplicate
+//! keys and floating-point keys are errors. Lines start at 1.
 
 mod de;
 mod json;
@@ -15,59 +15,46 @@ use serde_json::Value as Json;
 
 pub use de::{DeError, from_node, unknown};
 
-/// One document of a file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Document {
-    /// Line of its first node, from 1.
+    /// The line of the first node.
     pub line: u32,
-    /// What it holds; [`Data::Null`] for an empty document.
+    /// [`Data::Null`] for an empty document.
     pub root: Node,
 }
 
-/// A node, and where it begins.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Node {
-    /// Line, from 1.
     pub line: u32,
-    /// What it holds.
     pub data: Data,
 }
 
-/// What a node holds.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Data {
-    /// Nothing.
     Null,
-    /// A boolean, and how it is spelled.
+    /// The value and its original spelling.
     Bool(bool, String),
-    /// A number, and how it is spelled.
+    /// The value and its original spelling.
     Number(serde_json::Number, String),
-    /// A text.
     Text(String),
-    /// A list.
     List(Vec<Node>),
-    /// A map, in the order of the file. Keys are distinct.
+    /// In file order. Keys are unique.
     Map(Vec<(Key, Node)>),
 }
 
-/// A key of a map, and where it stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
-    /// Line, from 1.
     pub line: u32,
-    /// The key, as kubectl reads it: `on` is `true`, `0644` is `420`.
+    /// The key as kubectl reads it: `on` is `true`, and `0644` is `420`.
     pub text: String,
-    /// The key, as it is written: what declarations mean, which kubectl never reads.
+    /// The key as written. Declarations use this form, because kubectl never reads them.
     pub written: String,
 }
 
-/// Why a file cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
-    /// Line, from 1.
     pub line: u32,
-    /// What is wrong.
     pub message: String,
 }
 
@@ -77,11 +64,8 @@ impl Error {
     }
 }
 
-/// Reads all documents of a file, empty ones included.
-///
-/// # Errors
-/// The first thing that is wrong. Documents before it are lost with it: which of them are meant
-/// cannot be known from half a file.
+/// Parses all documents of a file, including empty ones. The first error fails the whole file, because half a file does
+/// not show which documents were intended.
 pub fn read(bytes: &[u8]) -> Result<Vec<Document>, Error> {
     let text = text::of(bytes)?;
     let text = &*text;
@@ -94,15 +78,11 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Document>, Error> {
 }
 
 /// Reads YAML as Helm does: the last value of a repeated key wins. Also returns the repeated keys.
-///
-/// # Errors
-/// As [`read`].
 pub fn read_lenient(bytes: &[u8]) -> Result<(Vec<Document>, Vec<Key>), Error> {
     parse::read(&text::of(bytes)?, true)
 }
 
 impl Node {
-    /// The value under a key of a map.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&Self> {
         match &self.data {
@@ -111,7 +91,6 @@ impl Node {
         }
     }
 
-    /// The value under a key of a map, to change it.
     pub fn get_mut(&mut self, key: &str) -> Option<&mut Self> {
         match &mut self.data {
             Data::Map(entries) => entries.iter_mut().find(|(name, _)| name.text == key).map(|(_, node)| node),
@@ -128,7 +107,7 @@ impl Node {
         }
     }
 
-    /// What it comes to in bytes, roughly, with what its aliases stand for.
+    /// The approximate size in bytes, with aliases expanded.
     #[must_use]
     pub fn length(&self) -> usize {
         match &self.data {
@@ -139,7 +118,7 @@ impl Node {
         }
     }
 
-    /// The node at a path of keys; numbers pick from lists.
+    /// The node at a path of map keys and list indexes.
     #[must_use]
     pub fn at<'a>(&self, path: impl IntoIterator<Item = &'a str>) -> Option<&Self> {
         let mut node = self;
@@ -152,7 +131,7 @@ impl Node {
         Some(node)
     }
 
-    /// The line of the key that leads to a path, or of the last node on the way that exists.
+    /// The line of the key at `path`, or of its deepest ancestor that exists.
     #[must_use]
     pub fn line_at<'a>(&self, path: impl IntoIterator<Item = &'a str>) -> u32 {
         let (mut node, mut line) = (self, self.line);
@@ -173,7 +152,6 @@ impl Node {
         line
     }
 
-    /// The text, where it is one.
     #[must_use]
     pub fn text(&self) -> Option<&str> {
         match &self.data {
@@ -182,13 +160,11 @@ impl Node {
         }
     }
 
-    /// Whether it is nothing.
     #[must_use]
     pub fn is_null(&self) -> bool {
         self.data == Data::Null
     }
 
-    /// The node as JSON.
     #[must_use]
     pub fn to_json(&self) -> Json {
         match &self.data {
@@ -206,7 +182,7 @@ impl Node {
     }
 }
 
-/// Counts nodes against the limit, so that aliases of aliases end.
+/// Limits the number of nodes, so that nested aliases cannot exhaust memory.
 struct Budget {
     nodes: usize,
 }
@@ -220,7 +196,7 @@ impl Budget {
         self.nodes = self
             .nodes
             .checked_sub(nodes)
-            .ok_or_else(|| Error::new(line, format!("has more than {} nodes", limits::YAML_NODES_MAX)))?;
+            .ok_or_else(|| Error::new(line, format!("the YAML has more than {} nodes", limits::YAML_NODES_MAX)))?;
         Ok(())
     }
 }
@@ -229,11 +205,11 @@ fn check_depth(depth: usize, line: u32) -> Result<(), Error> {
     if depth <= limits::DOCUMENT_DEPTH_MAX {
         return Ok(());
     }
-    Err(Error::new(line, format!("is nested deeper than {} levels", limits::DOCUMENT_DEPTH_MAX)))
+    Err(Error::new(line, format!("the document is nested deeper than {} levels", limits::DOCUMENT_DEPTH_MAX)))
 }
 
 fn twice(key: &str, line: u32, first: u32) -> Error {
-    Error::new(line, format!("key {key:?} occurs twice, first in line {first}"))
+    Error::new(line, format!("duplicate key {key:?}, first defined in line {first}"))
 }
 
 #[cfg(test)]

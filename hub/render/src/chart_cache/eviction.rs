@@ -1,30 +1,30 @@
-//! Room for charts: where those that are kept take too much, the ones that nobody asked for longest go.
-//! What a bundle still needs is fetched again.
+//! Evicts the least recently used charts when the cache exceeds its size. An evicted chart is fetched again when
+//! needed.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-/// Age at which a file that is no chart is what a process left that was ended while it wrote.
+/// A temporary file of this age was left by a process that was killed while writing it.
 const LEFT_AGE_MIN: Duration = Duration::from_secs(3_600);
 
-/// A chart was asked for.
+/// Records a use of the chart in its modification time.
 pub(super) fn used(chart: &Path) {
-    // Where it cannot be marked, it goes sooner.
+    // If this fails, the chart is only evicted sooner.
     let _ = File::open(chart).and_then(|file| file.set_modified(SystemTime::now()));
 }
 
-/// Makes room beside a chart that was just kept. What cannot be removed costs room and no more.
+/// Evicts charts other than `newest` until the cache fits. Errors are ignored, because they only cost disk space.
 pub(super) fn make(newest: &Path, bytes_max: u64) {
     let Some(entries) = newest.parent().and_then(|folder| fs::read_dir(folder).ok()) else { return };
     let (mut charts, mut total): (Vec<(SystemTime, u64, PathBuf)>, u64) = (Vec::new(), 0);
     for entry in entries.flatten() {
-        let (path, Ok(found)) = (entry.path(), entry.metadata()) else { continue };
-        let Ok(time) = found.modified() else { continue };
-        if path.extension().is_some_and(|end| end == "tgz") {
-            total = total.saturating_add(found.len());
-            charts.push((time, found.len(), path));
-        } else if found.is_file() && time.elapsed().is_ok_and(|age| age > LEFT_AGE_MIN) {
+        let (path, Ok(metadata)) = (entry.path(), entry.metadata()) else { continue };
+        let Ok(time) = metadata.modified() else { continue };
+        if path.extension().is_some_and(|extension| extension == "tgz") {
+            total = total.saturating_add(metadata.len());
+            charts.push((time, metadata.len(), path));
+        } else if metadata.is_file() && time.elapsed().is_ok_and(|age| age > LEFT_AGE_MIN) {
             let _ = fs::remove_file(&path);
         }
     }
@@ -45,22 +45,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_asked_for_longest_goes() {
-        let place = tempfile::tempdir().unwrap();
+    fn evicts_least_recently_used() {
+        let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, age: u64| {
-            let path = place.path().join(name);
+            let path = folder.path().join(name);
             fs::write(&path, [0; 100]).unwrap();
             let time = SystemTime::now() - Duration::from_secs(age);
             File::open(&path).unwrap().set_modified(time).unwrap();
             path
         };
         let (a, b, c) = (write("a.tgz", 9_000), write("b.tgz", 8_000), write("c.tgz", 7_000));
-        let (left, writing) = (write(".tmp1", 9_000), write(".tmp2", 1));
+        let (abandoned, writing) = (write(".tmp1", 9_000), write(".tmp2", 1));
         used(&a);
         make(&c, 200);
-        assert!(a.exists() && !b.exists() && c.exists(), "the one that was asked for stays");
-        assert!(!left.exists() && writing.exists());
+        assert!(a.exists() && !b.exists() && c.exists(), "the recently used chart stays");
+        assert!(!abandoned.exists() && writing.exists());
         make(&c, 0);
-        assert!(!a.exists() && c.exists(), "what was just kept is needed now");
+        assert!(!a.exists() && c.exists(), "the newest chart is never evicted");
     }
 }

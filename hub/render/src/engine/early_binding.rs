@@ -1,5 +1,5 @@
-//! Variables that the rendering itself needs, bound before a program sees its input. Values go in
-//! after parsing, so that none can become syntax.
+//! Substitutes early variables into the inputs of Helm and Kustomize. Values are inserted after parsing, so that they
+//! cannot inject YAML syntax.
 
 use hub_core::desired::early::{self, Listed};
 use hub_core::source::yaml;
@@ -29,42 +29,28 @@ impl<'a> Early<'a> {
         self
     }
 
-    /// Whether a file may name one of them: most do not, and stay as they are, byte for byte.
+    /// Whether a file may reference a variable. Most do not, and are passed on byte for byte.
     pub(crate) fn may_be_in(&self, bytes: &[u8]) -> bool {
-        !self.listed.is_empty() && bytes.windows(2).any(|two| two == b"${")
+        !self.listed.is_empty() && bytes.windows(2).any(|pair| pair == b"${")
     }
 
-    /// Binds everything in a value.
-    ///
-    /// # Errors
-    /// Where something is wrong, and what.
     pub(crate) fn json(&self, value: &Json) -> Result<Json, String> {
         early::bind(value, self.variables, &self.listed)
     }
 
-    /// Binds everything in a text.
-    ///
-    /// # Errors
-    /// What is wrong.
     pub(crate) fn text(&self, text: &str) -> Result<String, String> {
         early::bind_text(text, self.variables, &self.listed)
     }
 
     /// Binds the literals of a kustomization's generators.
-    ///
-    /// # Errors
-    /// What is wrong.
     pub(crate) fn generators(&self, kustomization: &Json) -> Result<Json, String> {
         early::bind_generators(kustomization, self.variables, &self.listed)
     }
 
-    /// Binds the values of a file of Helm values. JSON is YAML, so that is what comes out.
-    ///
-    /// # Errors
-    /// Line, and what is wrong there.
+    /// Binds a Helm values file. The result is JSON, which is valid YAML. An error has the line and the message.
     pub(crate) fn values_file(&self, bytes: &[u8]) -> Result<Vec<u8>, (u32, String)> {
         let documents = yaml::read(bytes).map_err(|error| (error.line, error.message))?;
-        // Helm reads the first one.
+        // Helm reads only the first document.
         let Some(first) = documents.first() else { return Ok(bytes.to_vec()) };
         let bound = self.json(&first.root.to_json()).map_err(|why| {
             let pointer = why.split(": ").next().unwrap_or_default();
@@ -88,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_names_at_hand_are_bound() {
+    fn binds_only_known_names() {
         let variables = variables(&[("n", "3"), ("cluster.name", "edge")]);
         let early = Early::of(&variables);
         let bound = early.json(&json!({"a": "${n|int}", "metadata": {"name": "x-${cluster.name}-${other}"}})).unwrap();
@@ -97,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_never_becomes_syntax() {
+    fn values_cannot_inject_yaml() {
         let variables = variables(&[("n", "x\nadmin: true")]);
         let early = Early::of(&variables);
         let bound = early.values_file(b"a: ${n}\n").unwrap();
@@ -105,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_has_a_line() {
+    fn reports_line_of_invalid_value() {
         let variables = variables(&[("n", "x")]);
         let (line, why) = Early::of(&variables).values_file(b"a:\n  b: 1\n  c: ${n|int}\n").unwrap_err();
         assert!(line == 3 && why.contains("/a/c"), "{line}: {why}");

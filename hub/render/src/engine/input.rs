@@ -1,4 +1,4 @@
-//! The files of one rendering, read, and paths among them.
+//! Reads the input files of a rendering within the size limits, and resolves paths among them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,15 +26,13 @@ pub(crate) fn folder_digest(files: &Files, folder: &str) -> String {
     format!("sha256:{}", Digest::of_parts(parts))
 }
 
-/// What is wrong with a file that is no more than a name of its content.
-pub(crate) const POINTER: &str = "is a pointer of Git LFS, which is not read; commit the file itself";
+pub(crate) const POINTER: &str = "the file is a Git LFS pointer, which Drover does not resolve; commit the file itself";
 
-/// Whether a file is a pointer of Git LFS.
 pub(crate) fn is_pointer(bytes: &[u8]) -> bool {
     bytes.starts_with(b"version https://git-lfs.github.com/")
 }
 
-/// The content of an input's files in their order, as far as the limits let it be read.
+/// Reads an input's files in order, and reports those that exceed the size limits.
 pub(crate) fn within_limits<'a>(
     input: &'a RenderInput,
     read: impl Fn(&str) -> Option<Arc<[u8]>>,
@@ -56,10 +54,7 @@ pub(crate) fn within_limits<'a>(
     contents
 }
 
-/// Reads every file of an input, within the limits.
-///
-/// # Errors
-/// Files that are too large, or not there.
+/// Reads all files of an input. Git LFS pointers are defects in the files for which `is_needed` is true.
 pub(crate) fn collect(
     input: &RenderInput,
     read: impl Fn(&str) -> Option<Arc<[u8]>>,
@@ -76,7 +71,7 @@ pub(crate) fn collect(
     if defects.is_empty() { Ok(files) } else { Err(defects) }
 }
 
-/// A path below a folder; an empty folder is the root.
+/// Joins a folder and a path. The empty folder is the root.
 pub(crate) fn join(folder: &str, path: &str) -> String {
     match (folder, path) {
         ("", path) => path.to_owned(),
@@ -85,8 +80,7 @@ pub(crate) fn join(folder: &str, path: &str) -> String {
     }
 }
 
-/// A path as it is written in a file of `folder`, without its dots; `None` where it leaves the
-/// source.
+/// Resolves a path relative to `folder`; `None` if it is outside the source.
 pub(crate) fn resolve(folder: &str, written: &str) -> Option<String> {
     if written.starts_with('/') {
         return None;
@@ -104,10 +98,10 @@ pub(crate) fn resolve(folder: &str, written: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
-/// What lies below a folder, by its path in there.
+/// The files below a folder, by their path relative to it.
 pub(crate) fn below<'a>(files: &'a Files, folder: &str) -> impl Iterator<Item = (&'a str, &'a Arc<[u8]>)> {
     let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
-    // All that begins alike stands together.
+    // Keys with a common prefix are adjacent.
     files.range(prefix.clone()..).map_while(move |(path, bytes)| Some((path.strip_prefix(&*prefix)?, bytes)))
 }
 
@@ -116,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_that_leave_the_source_lead_nowhere() {
+    fn rejects_paths_outside_the_source() {
         assert_eq!(resolve("a/b", "../c/./d").as_deref(), Some("a/c/d"));
         assert_eq!(resolve("", "x/").as_deref(), Some("x"));
         assert_eq!(resolve("a", "..").as_deref(), Some(""));

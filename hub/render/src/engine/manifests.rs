@@ -1,12 +1,12 @@
-//! Manifests mode: the files of a bundle are its objects.
+//! Renders a bundle of plain manifests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hub_core::desired::meta::{MetaError, ObjectMeta};
-use hub_core::source::kind_scope::{self, Scope};
 use hub_core::desired::{RenderInput, VariantMeta};
 use hub_core::source::catalog::Defect;
+use hub_core::source::kind_scope::{self, Scope};
 use hub_core::source::yaml::{self, Data, Node};
 use proto_model::object::identity;
 use proto_model::{GroupKind, Identity, Object, Variant, limits};
@@ -16,32 +16,27 @@ use crate::engine::input;
 use crate::manifest::document::{self, Placed};
 use crate::manifest::{hooks, validate};
 
-/// What a rendering gives.
+/// A successful rendering.
 #[derive(Clone, Debug)]
 pub struct Rendered {
-    /// The list of objects with their settings.
     pub variant: Variant,
-    /// The bodies, in the order of the list.
+    /// In the variant's order.
     pub objects: Vec<Object>,
-    /// What can be told of them without their bodies.
     pub meta: VariantMeta,
-    /// What is worth knowing and holds nothing, such as tests that were left out.
+    /// Warnings that do not hold the bundle, such as skipped chart tests.
     pub notes: Vec<Defect>,
     /// The values that the placeholders in `objects` had in this run.
     pub generated: crate::GeneratedValues,
 }
 
-/// Renders a bundle whose files are its objects; `read` gives the content of a file.
-///
-/// # Errors
-/// All that is wrong with the bundle's files; the bundle is held.
+/// Renders a bundle of plain manifests. `read` returns the content of a file.
 pub fn render(input: &RenderInput, read: impl Fn(&str) -> Option<Arc<[u8]>>) -> Result<Rendered, Vec<Defect>> {
     let mut defects = Vec::new();
     let placed = placed(input, read, &mut defects);
     finish(input, placed, defects, Vec::new())
 }
 
-/// What all ways of rendering end with: from what was read to what is kept.
+/// The last step of every engine: maps hooks, validates and normalizes the manifests, and builds the variant.
 pub(crate) fn finish(
     input: &RenderInput,
     placed: Vec<Placed>,
@@ -55,22 +50,22 @@ pub(crate) fn finish(
     let scopes = Scopes::of(&placed);
     let (mut objects, mut metas) = (Vec::new(), Vec::new());
     let mut seen = BTreeMap::new();
-    for one in &placed {
-        let Ok(Identity { kind, .. }) = identity(&one.node.to_json()) else {
+    for document in &placed {
+        let Ok(Identity { kind, .. }) = identity(&document.node.to_json()) else {
             continue;
         };
-        validate::look(one, &kind, &mut defects);
-        let manifest = clean(one.node.to_json(), &kind, input.settings.namespace.as_deref(), &scopes);
-        note_duplicate(one, &manifest, &mut seen, &mut defects);
+        validate::look(document, &kind, &mut defects);
+        let manifest = clean(document.node.to_json(), &kind, input.settings.namespace.as_deref(), &scopes);
+        note_duplicate(document, &manifest, &mut seen, &mut defects);
         match Object::new(&manifest) {
             Ok(object) => match ObjectMeta::of(&input.settings, &object) {
                 Ok(meta) => {
                     metas.push(meta);
                     objects.push(object);
                 }
-                Err(error) => defects.push(cannot_bind(one, &error)),
+                Err(error) => defects.push(cannot_bind(document, &error)),
             },
-            Err(bad) => defects.push(one.defect([], format!("{} {bad}", one.words()))),
+            Err(bad) => defects.push(document.defect([], format!("{} {bad}", document.words()))),
         }
     }
     if !defects.is_empty() {
@@ -82,13 +77,13 @@ pub(crate) fn finish(
     Ok(Rendered { variant, objects, meta, notes, generated: Default::default() })
 }
 
-/// What is wrong, as the bundle shows it.
+/// Truncates the defects and marks them as holding the input's bundle.
 pub(crate) fn held(input: &RenderInput, mut defects: Vec<Defect>) -> Vec<Defect> {
     shorten(&mut defects);
     defects.into_iter().map(|defect| defect.shown().holding(&input.bundle)).collect()
 }
 
-/// All manifests of the bundle's files, in the order of the files, within the limits.
+/// Parses the bundle's files in order, within the size limits.
 pub(crate) fn placed(
     input: &RenderInput,
     read: impl Fn(&str) -> Option<Arc<[u8]>>,
@@ -112,7 +107,7 @@ pub(crate) fn is_fleet_config(path: &str, bytes: &[u8]) -> bool {
         matches!(root.data, Data::Map(_) | Data::Null) && !has_manifest_field
     };
     matches!(path.rsplit('/').next(), Some("fleet.yaml" | "fleet.yml"))
-        && yaml::read(bytes).is_ok_and(|documents| documents.iter().all(|one| is_config(&one.root)))
+        && yaml::read(bytes).is_ok_and(|documents| documents.iter().all(|document| is_config(&document.root)))
 }
 
 fn within_limits(input: &RenderInput, placed: Vec<Placed>, defects: &mut Vec<Defect>) -> Vec<Placed> {
@@ -120,15 +115,15 @@ fn within_limits(input: &RenderInput, placed: Vec<Placed>, defects: &mut Vec<Def
     if found <= max {
         return placed;
     }
-    defects.push(at_file(&input.path, format!("the bundle has {found} objects, more than {max}; split it")));
+    defects.push(at_file(&input.path, format!("the bundle has {found} objects, and the limit is {max}; split it")));
     Vec::new()
 }
 
 pub(crate) fn too_many_bytes() -> String {
-    format!("the files of the bundle are more than {} bytes; split it", limits::BUNDLE_BYTES_MAX)
+    format!("the bundle's files exceed {} bytes in total; split the bundle", limits::BUNDLE_BYTES_MAX)
 }
 
-/// Leaves so many that they can be read, and counts the rest.
+/// Truncates the list to the limit per bundle, and notes how many were dropped.
 fn shorten(defects: &mut Vec<Defect>) {
     let more = defects.len().saturating_sub(limits::DEFECTS_PER_BUNDLE_MAX);
     defects.truncate(limits::DEFECTS_PER_BUNDLE_MAX);
@@ -139,18 +134,18 @@ fn shorten(defects: &mut Vec<Defect>) {
     }
 }
 
-fn cannot_bind(one: &Placed, error: &MetaError) -> Defect {
+fn cannot_bind(document: &Placed, error: &MetaError) -> Defect {
     let pointer = match error {
         MetaError::Bind(error) => error.pointer.as_str(),
         MetaError::Object { .. } => "",
     };
     let steps: Vec<String> =
         pointer.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~")).collect();
-    one.defect(steps.iter().map(String::as_str), error.to_string())
+    document.defect(steps.iter().map(String::as_str), error.to_string())
 }
 
 pub(crate) fn too_large() -> String {
-    format!("is larger than {} bytes; exclude it, or split it", limits::FILE_BYTES_MAX)
+    format!("the file is larger than {} bytes; exclude it, or split it", limits::FILE_BYTES_MAX)
 }
 
 pub(crate) fn at_file(file: &str, message: impl Into<String>) -> Defect {
@@ -158,7 +153,7 @@ pub(crate) fn at_file(file: &str, message: impl Into<String>) -> Defect {
 }
 
 fn note_duplicate(
-    one: &Placed,
+    document: &Placed,
     manifest: &Json,
     seen: &mut BTreeMap<Identity, (String, u32)>,
     defects: &mut Vec<Defect>,
@@ -166,22 +161,21 @@ fn note_duplicate(
     let Ok(identity) = identity(manifest) else {
         return;
     };
-    let words = identity.to_string();
-    if let Some((file, line)) = seen.insert(identity, (one.file.clone(), one.line)) {
-        // What a program rendered has a file, and no line in it.
-        let place = if line == 0 { file } else { format!("{file}:{line}") };
-        defects.push(one.defect([], format!("{words} stands in {place} already")));
+    let name = identity.to_string();
+    if let Some((file, line)) = seen.insert(identity, (document.file.clone(), document.line)) {
+        // Objects from Helm or Kustomize have a file but no line.
+        let location = if line == 0 { file } else { format!("{file}:{line}") };
+        defects.push(document.defect([], format!("duplicate object: {name} is already defined in {location}")));
     }
 }
 
-/// Scopes of kinds: built-in ones, and those of the bundle's own CRDs. Others are left to the
-/// spoke, which asks its API server.
+/// The scopes of the kinds that the bundle's own CRDs define. The spoke looks up other custom kinds through discovery.
 struct Scopes(BTreeMap<GroupKind, Scope>);
 
 impl Scopes {
     fn of(placed: &[Placed]) -> Self {
-        let crds = placed.iter().filter_map(|one| {
-            let text = |path: &[&str]| one.node.at(path.iter().copied()).and_then(Node::text);
+        let crds = placed.iter().filter_map(|document| {
+            let text = |path: &[&str]| document.node.at(path.iter().copied()).and_then(Node::text);
             if text(&["kind"]) != Some("CustomResourceDefinition") {
                 return None;
             }
@@ -203,17 +197,17 @@ impl Scopes {
     }
 }
 
-/// What the API server writes itself, and no manifest should say.
+/// Metadata fields that the API server sets.
 const SERVER_FIELDS: [&str; 7] =
     ["managedFields", "resourceVersion", "uid", "creationTimestamp", "generation", "selfLink", "deletionTimestamp"];
 
-/// Takes away what belongs to the server and its controllers, and puts the object into its namespace
-/// where its scope is known.
+/// Removes fields that the API server or controllers own, and sets or removes the namespace if the kind's scope is
+/// known.
 fn clean(mut manifest: Json, kind: &GroupKind, namespace: Option<&str>, scopes: &Scopes) -> Json {
     if let Some(map) = manifest.as_object_mut() {
         map.remove("status");
-        // Kubernetes fills these in, whatever is written here: mostly `rules: []`, which would take
-        // them away again at each apply.
+        // Kubernetes fills in the rules of an aggregated ClusterRole. Manifests often have `rules: []`, which would
+        // clear them on every apply.
         if kind.is("rbac.authorization.k8s.io", "ClusterRole") && map.contains_key("aggregationRule") {
             map.remove("rules");
         }
@@ -225,17 +219,17 @@ fn clean(mut manifest: Json, kind: &GroupKind, namespace: Option<&str>, scopes: 
         metadata.remove(field);
     }
     metadata.retain(|_, value| !value.is_null());
-    // What templates leave without a value is an empty text to the API server.
+    // The API server treats a null label or annotation, which templates often produce, as an empty string.
     for field in ["labels", "annotations"] {
         let entries = metadata.get_mut(field).and_then(Json::as_object_mut).into_iter().flatten();
         entries.filter(|(_, value)| value.is_null()).for_each(|(_, value)| *value = "".into());
     }
-    let missing = metadata.get("namespace").is_none_or(|one| one == "");
+    let missing = metadata.get("namespace").is_none_or(|document| document == "");
     match scopes.scope(kind) {
         Some(Scope::Cluster) => {
             metadata.remove("namespace");
         }
-        // Where nothing names one, `kubectl apply` takes this one too.
+        // Like `kubectl apply`, fall back to `default`.
         Some(Scope::Namespaced) if missing => {
             metadata.insert("namespace".into(), namespace.unwrap_or("default").into());
         }

@@ -12,7 +12,7 @@ use crate::engine::manifests::at_file;
 use crate::error::Unrendered;
 use crate::exec::Runs;
 
-/// The APIs that renderings define. Many charts depend on the same few bundles.
+/// Caches the APIs that renderings define, because many charts depend on the same few bundles.
 #[derive(Debug, Default)]
 pub(crate) struct Cache(Mutex<BTreeMap<Digest, BTreeSet<String>>>);
 
@@ -22,19 +22,17 @@ impl Cache {
     }
 }
 
-/// The APIs that an input's providers define.
-///
-/// # Errors
-/// A provider does not render. Going on without its APIs could remove objects from clusters.
-pub(crate) fn apis(runs: Runs<'_>, input: &RenderInput, read: Read<'_>) -> Result<BTreeSet<String>, Unrendered> {
-    let (mut all, mut key, cache) = (BTreeSet::new(), Digest::default(), &runs.programs.provided);
+/// The APIs that an input's providers define. Fails if a provider does not render, because continuing without its APIs
+/// could delete objects from clusters.
+pub(crate) fn apis(runner: Runs<'_>, input: &RenderInput, read: Read<'_>) -> Result<BTreeSet<String>, Unrendered> {
+    let (mut all, mut key, cache) = (BTreeSet::new(), Digest::default(), &runner.programs.provided);
     for (at, provider) in input.providers.iter().enumerate() {
-        let failed = |passes| {
+        let failed = |is_transient| {
             let message = format!(
                 "the chart checks for custom APIs, and its dependency {} does not render; fix that bundle first",
                 provider.bundle
             );
-            Unrendered { defects: vec![at_file(&input.path, message)], passes }
+            Unrendered { defects: vec![at_file(&input.path, message)], passes: is_transient }
         };
         let own = provider.input.as_deref().ok_or_else(|| failed(false))?;
         // The key covers contents because the file ids of a working tree are only paths.
@@ -46,8 +44,9 @@ pub(crate) fn apis(runs: Runs<'_>, input: &RenderInput, read: Read<'_>) -> Resul
             continue;
         }
         let own = RenderInput { providers: input.providers[..at].to_vec(), ..own.clone() };
-        let rendered = runs.programs.render(&own, read, runs.is_wanted).map_err(|error| failed(error.passes))?;
-        let defined: BTreeSet<String> = rendered.objects.iter().flat_map(|one| defined_by(&one.manifest())).collect();
+        let rendered = runner.programs.render(&own, read, runner.is_wanted).map_err(|error| failed(error.passes))?;
+        let defined: BTreeSet<String> =
+            rendered.objects.iter().flat_map(|object| defined_by(&object.manifest())).collect();
         all.extend(defined.iter().cloned());
         let mut cache = cache.lock();
         if cache.len() >= limits::CRD_CACHE_ENTRIES_MAX {

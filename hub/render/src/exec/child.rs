@@ -1,8 +1,7 @@
-//! The process that becomes Helm or Kustomize: it gives up what the program does not need, and
-//! then is the program.
+//! The child process, which enters the sandbox and then executes Helm or Kustomize.
 //!
-//! The kernel kills it when the thread that started it ends; [`super::spawn`] sees to it that this
-//! thread lives as long as the process does.
+//! The kernel kills it when the thread that started it exits, so [`super::spawn`] starts it from a thread that lives as
+//! long as the parent process.
 
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
@@ -14,56 +13,53 @@ use serde::{Deserialize, Serialize};
 
 use super::sandbox;
 
-/// The first argument of a program that is to be the child.
+/// The first argument that makes this binary act as the child.
 pub const CHILD_ARG: &str = "__render-program";
 
-/// What the child is told, as JSON in its second argument.
+/// The child's instructions, passed as JSON in its second argument.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Request {
-    /// The process that started it.
+    /// The parent's process id.
     pub(super) parent: u32,
-    /// What to run; `None` to print what can be enforced here.
+    /// `None` prints which restrictions this system enforces, instead of running a program.
     pub(super) program: Option<PathBuf>,
-    /// Its arguments.
     pub(super) args: Vec<String>,
-    /// The network, where it needs that.
+    /// `None` disables the network.
     pub(super) online: Option<Online>,
     /// Files and folders that it may read.
     pub(super) read: Vec<PathBuf>,
     /// Folders that it may write to.
     pub(super) write: Vec<PathBuf>,
-    /// Processor time, in seconds.
     pub(super) cpu_secs: u64,
-    /// Largest file that it may write, in bytes.
+    /// The largest file that it may write.
     pub(super) file_bytes: u64,
-    /// Address space, in bytes.
+    /// The limit on its address space.
     pub(super) address_bytes: u64,
-    /// Files that it may have open.
     pub(super) files_open: u64,
 }
 
-/// What a program with the network needs beside it.
+/// The additional access of a program that uses the network.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Online {
     /// Files and folders that it may read.
     pub(super) read: Vec<PathBuf>,
-    /// Its environment. The child has it already; among its arguments everybody on the machine could read
-    /// the password of a proxy.
+    /// Passed in the child's environment and not serialized: any local user can read arguments, and these may contain a
+    /// proxy password.
     #[serde(skip)]
     pub(super) variables: Vec<(String, String)>,
 }
 
-/// What the system lets us take away from a program.
+/// The sandbox restrictions that this system enforces.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Enforced {
-    /// Whether it sees only the files that it was given.
+    /// Whether file access is restricted.
     pub(super) files: bool,
-    /// Whether it has no network.
+    /// Whether the network is blocked.
     pub(super) network: bool,
 }
 
-/// Becomes Helm or Kustomize where this process was started for that; `None` in every other
-/// process. To be called first thing in `main`, while there is one thread only.
+/// Executes Helm or Kustomize if this process was started as the child; returns `None` otherwise. Call it first in
+/// `main`, while there is only one thread.
 #[must_use]
 pub fn child_main() -> Option<ExitCode> {
     let mut args = std::env::args_os().skip(1);
@@ -73,14 +69,14 @@ pub fn child_main() -> Option<ExitCode> {
     let request = args.next().and_then(|text| serde_json::from_str(text.to_str()?).ok());
     let Some(request) = request else { return Some(ExitCode::FAILURE) };
     let Err(why) = become_program(&request);
-    // Whoever would read it may be gone.
+    // The parent may already have exited.
     let _ = writeln!(std::io::stderr(), "{why}");
     Some(ExitCode::FAILURE)
 }
 
 fn become_program(request: &Request) -> Result<std::convert::Infallible, String> {
-    // The namespace first: it is open only to a process of one thread, and a change of
-    // credentials would take the signal away again.
+    // Enter the namespace first: that requires a single-threaded process, and the change of credentials would clear the
+    // parent-death signal.
     let network = request.online.is_none() && sandbox::leave_network();
     die_with(request.parent)?;
     for (resource, limit) in [
@@ -107,16 +103,16 @@ fn become_program(request: &Request) -> Result<std::convert::Infallible, String>
 
 fn die_with(parent: u32) -> Result<(), String> {
     set_parent_process_death_signal(Some(Signal::KILL))
-        .map_err(|error| format!("the signal of a dying parent cannot be set: {error}"))?;
-    // The parent may have died before the line above: then nobody would send the signal any more.
+        .map_err(|error| format!("cannot set the parent-death signal: {error}"))?;
+    // If the parent exited before the call above, the signal would never be sent.
     let now = getppid().map(|pid| pid.as_raw_nonzero().get().unsigned_abs());
-    if now == Some(parent) { Ok(()) } else { Err("the parent is gone".into()) }
+    if now == Some(parent) { Ok(()) } else { Err("the parent process has exited".into()) }
 }
 
-/// Takes the hard limit too, so that the program cannot raise it; one that is lower already stays.
+/// Also lowers the hard limit, so that the program cannot raise it again. Keeps an existing lower limit.
 fn limited(resource: Resource, limit: u64) -> Result<(), String> {
     let before = rustix::process::getrlimit(resource).maximum;
     let limit = Some(before.map_or(limit, |before| before.min(limit)));
     setrlimit(resource, Rlimit { current: limit, maximum: limit })
-        .map_err(|error| format!("limit {resource:?} cannot be set: {error}"))
+        .map_err(|error| format!("cannot set resource limit {resource:?}: {error}"))
 }

@@ -1,10 +1,9 @@
-//! Helm and Kustomize, the real programs: where they are, which version they have, and how they
-//! run: on a folder of their own, with nothing of the machine but that.
+//! Finds Helm and Kustomize, checks their versions, and runs them in a sandbox.
 //!
-//! A run is a child process that gives up files and network first ([`sandbox`]) and then becomes
-//! the program ([`child`]); time, memory and output are watched from outside ([`run`]).
+//! Each run re-executes this binary as a child ([`child`]), which drops file and network access ([`sandbox`]) before it
+//! executes the program. The parent enforces the limits on time, memory and output ([`run`]).
 //!
-//! **Invariant:** a program reads only what was laid out for it, and its own file.
+//! **Invariant:** a program can read only its work directory, its own executable and the system libraries.
 
 mod child;
 mod pull;
@@ -31,17 +30,14 @@ use child::{Enforced, Online, Request};
 use run::{Job, Secret, run};
 use scratch::Scratch;
 
-/// A program that renders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tool {
-    /// Helm.
     Helm,
-    /// Kustomize.
     Kustomize,
 }
 
 impl Tool {
-    /// The name of its file and of the flag that points to it.
+    /// The name of its executable and of the flag that sets its path.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -57,21 +53,20 @@ impl fmt::Display for Tool {
     }
 }
 
-/// Where the programs are, and what a run may take.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// Helm's file; `None` to look in `PATH`.
+    /// Helm's executable; `None` searches `PATH`.
     pub helm: Option<PathBuf>,
-    /// Kustomize's file; `None` to look in `PATH`.
+    /// Kustomize's executable; `None` searches `PATH`.
     pub kustomize: Option<PathBuf>,
-    /// A folder of our own for what runs need, emptied before the first; `None` for a temporary one.
+    /// The folder for work directories, cleaned before its first use; `None` uses a temporary folder.
     pub scratch: Option<PathBuf>,
-    /// What one run may take.
+    /// Per run.
     pub limits: Limits,
 }
 
-/// The programs that render. Each is looked for before each run, and asked for its version whenever it is
-/// another file than before; nothing that failed is remembered.
+/// Runs Helm and Kustomize. Each is located again before every run, and its version is queried again when its file
+/// changes. Transient failures are not cached.
 #[derive(Debug, Default)]
 pub struct Programs {
     options: Options,
@@ -86,11 +81,11 @@ pub struct Programs {
 struct Found {
     path: PathBuf,
     stamp: Stamp,
-    /// What it says; where that will not do, why.
+    /// The version, or why it is not supported.
     version: Result<String, String>,
 }
 
-/// What tells a file from the one that took its place.
+/// Detects that a file was replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Stamp {
     inode: u64,
@@ -101,11 +96,11 @@ struct Stamp {
 
 const WORK_PREFIX: &str = "work-";
 
-/// What is not the same for all runs of a program.
+/// The options that differ between runs.
 struct Circumstances<'a> {
     online: Option<Online>,
     stdin: Option<Secret>,
-    /// Where it no longer is, the run ends.
+    /// The run is cancelled when this returns `false`.
     is_wanted: &'a dyn Fn() -> bool,
 }
 
@@ -115,7 +110,7 @@ impl Default for Circumstances<'_> {
     }
 }
 
-/// The programs, for one rendering as long as it is wanted.
+/// Runs programs for one rendering, until it is cancelled.
 #[derive(Clone, Copy)]
 pub(crate) struct Runs<'a> {
     pub(crate) programs: &'a Programs,
@@ -123,71 +118,73 @@ pub(crate) struct Runs<'a> {
 }
 
 impl Runs<'_> {
-    /// Runs a program in the input folder of `work`; what it prints is the answer. Where the rendering is
-    /// addressed with a `version`, no other one is run: its output would pass for that of this one.
+    /// Runs a program in the input folder of `work_dir` and returns its stdout. Fails if the program is no longer at
+    /// `version`, because its output would be cached under the wrong digest.
     pub(crate) fn run(
         &self,
         tool: Tool,
         version: Option<&str>,
-        work: &Work,
+        work_dir: &Work,
         args: Vec<String>,
     ) -> Result<Vec<u8>, Failure> {
         let (path, now) = self.programs.found(tool).map_err(Failure::Start)?;
         if let Some(version) = version.filter(|version| *version != now) {
-            return Err(Failure::Start(format!("it was {version} and is {now} now; what it renders is told anew")));
+            return Err(Failure::Start(format!(
+                "its version changed from {version} to {now}; the rendering will be retried"
+            )));
         }
-        let circumstances = Circumstances { is_wanted: self.is_wanted, ..Circumstances::default() };
-        self.programs.run_with(Some(&path), work, args, circumstances)
+        let options = Circumstances { is_wanted: self.is_wanted, ..Circumstances::default() };
+        self.programs.run_with(Some(&path), work_dir, args, options)
     }
 }
 
 impl Programs {
-    /// Nothing is looked for or made yet.
+    /// Does no I/O; programs are located on first use.
     #[must_use]
     pub fn new(options: Options) -> Self {
         Self { options, ..Self::default() }
     }
 
-    /// Helm's version, `4.3.1`; `None` where it is missing or will not do.
+    /// Helm's version, such as `4.3.1`; `None` if it is missing or unsupported.
     #[must_use]
     pub fn helm_version(&self) -> Option<String> {
         self.found(Tool::Helm).ok().map(|(_, version)| version)
     }
 
-    /// Kustomize's version, `5.8.1`; `None` where it is missing or will not do.
+    /// Kustomize's version, such as `5.8.1`; `None` if it is missing or unsupported.
     #[must_use]
     pub fn kustomize_version(&self) -> Option<String> {
         self.found(Tool::Kustomize).ok().map(|(_, version)| version)
     }
 
-    /// Why a program cannot be used: what was looked for, where, and what to do; `None` if it can.
+    /// Why a program cannot be used, with the next step; `None` if it is usable.
     #[must_use]
     pub fn problem(&self, tool: Tool) -> Option<String> {
         self.found(tool).err()
     }
 
-    /// What the system does not let us take away from programs, for the log, once.
+    /// Warnings about sandbox restrictions that this system cannot enforce, to be logged once.
     #[must_use]
     pub fn open_doors(&self) -> Vec<&'static str> {
         let Enforced { files, network } = self.enforced();
         let files = (!files).then_some(
-            "helm and kustomize can read every file that this process can, since the kernel has no Landlock \
-             (Linux 5.13 or newer)",
+            "sandbox incomplete: helm and kustomize can read every file that this process can, because the \
+                 kernel lacks Landlock (Linux 5.13 or newer)",
         );
         let network = (!network).then_some(
-            "helm and kustomize can reach the network, since neither network namespaces nor Landlock's rules for TCP \
-             (Linux 6.7 or newer) are allowed here",
+            "sandbox incomplete: helm and kustomize can reach the network, because neither network \
+                 namespaces nor Landlock's TCP rules (Linux 6.7 or newer) are available",
         );
         files.into_iter().chain(network).collect()
     }
 
-    /// An empty folder for one rendering, which goes when it is dropped.
+    /// Creates an empty work directory for one rendering.
     pub(crate) fn work(&self) -> Result<Work, Failure> {
         let scratch = self.scratch().map_err(Failure::Start)?;
         Work::new(&scratch.folder, WORK_PREFIX).map_err(|error| {
-            // Somebody may have removed it; the next one makes it anew.
+            // The scratch folder may have been removed. The next call recreates it.
             *lock(&self.scratch) = None;
-            Failure::Start(format!("a folder in {} cannot be made: {error}", scratch.folder.display()))
+            Failure::Start(format!("cannot create a work directory in {}: {error}", scratch.folder.display()))
         })
     }
 
@@ -200,12 +197,11 @@ impl Programs {
         Ok(Arc::clone(slot.insert(made)))
     }
 
-    /// Runs a program with the network, and with something that it reads from its standard input, in the input
-    /// folder of `work`; what it prints is the answer.
+    /// Runs a program with network access and an optional secret on stdin, and returns its stdout.
     fn run_online(
         &self,
         tool: Tool,
-        work: &Work,
+        work_dir: &Work,
         args: Vec<String>,
         online: Online,
         stdin: Option<Secret>,
@@ -213,60 +209,60 @@ impl Programs {
         let (path, _) = self.found(tool).map_err(Failure::Start)?;
         self.run_with(
             Some(&path),
-            work,
+            work_dir,
             args,
             Circumstances { online: Some(online), stdin, ..Circumstances::default() },
         )
     }
 
-    fn run_file(&self, program: Option<&Path>, work: &Work, args: Vec<String>) -> Result<Vec<u8>, Failure> {
-        self.run_with(program, work, args, Circumstances::default())
+    fn run_file(&self, program: Option<&Path>, work_dir: &Work, args: Vec<String>) -> Result<Vec<u8>, Failure> {
+        self.run_with(program, work_dir, args, Circumstances::default())
     }
 
     fn run_with(
         &self,
         program: Option<&Path>,
-        work: &Work,
+        work_dir: &Work,
         args: Vec<String>,
-        circumstances: Circumstances<'_>,
+        options: Circumstances<'_>,
     ) -> Result<Vec<u8>, Failure> {
-        let Circumstances { online, stdin, is_wanted } = circumstances;
-        let mut env = environment(work.home(), &self.options.limits);
+        let Circumstances { online, stdin, is_wanted } = options;
+        let mut env = environment(work_dir.home(), &self.options.limits);
         env.extend(online.iter().flat_map(|online| online.variables.clone()));
-        let may = self.options.limits;
+        let run_limits = self.options.limits;
         let request = Request {
             parent: std::process::id(),
             program: program.map(Path::to_owned),
             args,
             online,
-            read: program.into_iter().map(Path::to_owned).chain([work.input().to_owned()]).collect(),
-            write: vec![work.home().to_owned()],
-            cpu_secs: may.cpu_secs,
+            read: program.into_iter().map(Path::to_owned).chain([work_dir.input().to_owned()]).collect(),
+            write: vec![work_dir.home().to_owned()],
+            cpu_secs: run_limits.cpu_secs,
             file_bytes: limits::RENDER_FILE_BYTES_MAX,
             address_bytes: limits::RENDER_ADDRESS_BYTES_MAX,
             files_open: limits::RENDER_FILES_OPEN_MAX,
         };
-        // Not a path that an update may have replaced meanwhile: the very file that runs.
+        // The running executable itself, even if an upgrade has replaced the file at its path.
         let child = Path::new("/proc/self/exe");
-        run(Job { request, folder: work.input(), env, stdin, limits: may, child, is_wanted })
+        run(Job { request, folder: work_dir.input(), env, stdin, limits: run_limits, child, is_wanted })
     }
 
     fn enforced(&self) -> Enforced {
         *self.enforced.get_or_init(|| {
-            let printed = self.work().and_then(|work| self.run_file(None, &work, Vec::new()));
-            printed.ok().and_then(|line| serde_json::from_slice(&line).ok()).unwrap_or_default()
+            let stdout = self.work().and_then(|work_dir| self.run_file(None, &work_dir, Vec::new()));
+            stdout.ok().and_then(|line| serde_json::from_slice(&line).ok()).unwrap_or_default()
         })
     }
 
-    /// The file of a program and its version.
+    /// The path and version of a program.
     fn found(&self, tool: Tool) -> Result<(PathBuf, String), String> {
-        let (slot, given) = match tool {
+        let (slot, configured) = match tool {
             Tool::Helm => (&self.helm, &self.options.helm),
             Tool::Kustomize => (&self.kustomize, &self.options.kustomize),
         };
-        let path = find(tool, given.as_deref())?;
+        let path = find(tool, configured.as_deref())?;
         let stamp = Stamp::of(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-        // One asks, and the others wait for what it says.
+        // Holding the lock makes other threads wait for the version instead of querying it too.
         let mut slot = lock(slot);
         let known = slot.take().filter(|found| found.path == path && found.stamp == stamp);
         let found = match known {
@@ -277,14 +273,15 @@ impl Programs {
         version.map(|version| (path, version))
     }
 
-    /// What a program says of its version, and whether that will do. An error says nothing of the program.
+    /// Queries a program's version. The inner error means that it is unsupported; the outer one is transient and must
+    /// not be cached.
     fn ask(&self, tool: Tool, path: &Path) -> Result<Result<String, String>, String> {
         let args = version::question(tool).iter().map(|arg| (*arg).to_owned()).collect();
-        let wrong = |why: String| format!("{} {why}", path.display());
-        match self.work().and_then(|work| self.run_file(Some(path), &work, args)) {
-            Ok(printed) => Ok(version::check(tool, &String::from_utf8_lossy(&printed)).map_err(wrong)),
+        let with_path = |why: String| format!("{} {why}", path.display());
+        match self.work().and_then(|work_dir| self.run_file(Some(path), &work_dir, args)) {
+            Ok(stdout) => Ok(version::check(tool, &String::from_utf8_lossy(&stdout)).map_err(with_path)),
             Err(failure) => {
-                let why = wrong(format!("does not tell its version: {failure}"));
+                let why = with_path(format!("failed to report its version: {failure}"));
                 if failure.passes() { Err(why) } else { Ok(Err(why)) }
             }
         }
@@ -298,28 +295,27 @@ impl Stamp {
     }
 }
 
-/// What a thread that panicked left is as good as before: it is written whole.
 fn lock<T>(slot: &Mutex<T>) -> MutexGuard<'_, T> {
     slot.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The file of a program, without links, as a sandbox needs it.
-fn find(tool: Tool, given: Option<&Path>) -> Result<PathBuf, String> {
-    let Some(given) = given else {
+/// The canonical path of a program. The sandbox needs it without symbolic links.
+fn find(tool: Tool, configured: Option<&Path>) -> Result<PathBuf, String> {
+    let Some(configured) = configured else {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let found = std::env::split_paths(&path).map(|folder| folder.join(tool.name())).find(|file| file.is_file());
         let found = found.and_then(|file| file.canonicalize().ok());
-        return found.ok_or_else(|| format!("{tool} is not in PATH; install it, or give the hub --{tool} FILE"));
+        return found.ok_or_else(|| format!("{tool} is not in PATH; install it, or pass --{tool} FILE"));
     };
-    match given.canonicalize() {
+    match configured.canonicalize() {
         Ok(file) if file.is_file() => Ok(file),
-        Ok(_) => Err(format!("--{tool} {} is no file; name the program itself", given.display())),
-        Err(error) => Err(format!("--{tool} {}: {error}; name the program itself", given.display())),
+        Ok(_) => Err(format!("--{tool} {} is not a file; pass the path of the executable", configured.display())),
+        Err(error) => Err(format!("--{tool} {}: {error}; pass the path of the executable", configured.display())),
     }
 }
 
-/// All that a program sees of an environment.
-fn environment(home: &Path, may: &Limits) -> Vec<(String, String)> {
+/// The complete environment of a program.
+fn environment(home: &Path, run_limits: &Limits) -> Vec<(String, String)> {
     let folder = |name: &str| home.join(name).to_string_lossy().into_owned();
     vec![
         ("HOME".to_owned(), folder("")),
@@ -330,7 +326,7 @@ fn environment(home: &Path, may: &Limits) -> Vec<(String, String)> {
         ("HELM_CONFIG_HOME".to_owned(), folder("helm/config")),
         ("HELM_DATA_HOME".to_owned(), folder("helm/data")),
         ("KUSTOMIZE_PLUGIN_HOME".to_owned(), folder("kustomize")),
-        // Go then tries to stay below what would end it.
-        ("GOMEMLIMIT".to_owned(), (may.memory_bytes / 4 * 3).to_string()),
+        // Makes Go collect garbage before it reaches the memory limit.
+        ("GOMEMLIMIT".to_owned(), (run_limits.memory_bytes / 4 * 3).to_string()),
     ]
 }

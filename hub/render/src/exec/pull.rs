@@ -1,8 +1,8 @@
-//! Fetching a chart: Helm once more, this time with the network, and still with no file of this
-//! machine but those that name servers and say whom to trust.
+//! Downloads a chart with `helm pull`. The sandbox allows the network, and the host's DNS configuration and CA
+//! certificates.
 //!
-//! **Invariant:** a secret reaches Helm through a file that only this run's folder has, or through a
-//! pipe. It is in no argument and in no variable, and in nothing that is told afterwards.
+//! **Invariant:** a secret reaches Helm only through a pipe or a file in this run's work directory. It never appears in
+//! an argument, an environment variable or an error.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ use super::run::{Failure, Secret};
 use super::work_dir::Work;
 use super::{Programs, Tool};
 
-/// What names servers and says whom to trust, where the system has it.
+/// DNS configuration and CA certificates. Missing paths are skipped.
 const NETWORK_FILES: [&str; 8] = [
     "/etc/resolv.conf",
     "/etc/hosts",
@@ -29,21 +29,18 @@ const NETWORK_FILES: [&str; 8] = [
     "/usr/local/share/ca-certificates",
     "/run/systemd/resolve",
 ];
-/// What an operator sets for proxies and authorities of their own; Go reads these.
+/// The variables that Go reads for proxies and custom CAs.
 const NETWORK_VARIABLES: [&str; 8] =
     ["SSL_CERT_FILE", "SSL_CERT_DIR", "HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY", "https_proxy", "http_proxy", "no_proxy"];
-/// Where Helm looks for what registries are told, below its home.
+/// Helm's registry login file, relative to its home.
 const REGISTRIES: &str = "helm/config/registry/config.json";
-/// What a repository with credentials is called in Helm's own list.
+/// The name under which a repository with credentials is added to Helm.
 const REPOSITORY: &str = "private";
-/// Docker's registry, and what files of logins call it.
+/// Docker Hub's host, and its key in login files.
 const DOCKER: (&str, &str) = ("registry-1.docker.io", "https://index.docker.io/v1/");
 
 impl Programs {
-    /// Fetches the archive of a chart. Blocks while Helm runs.
-    ///
-    /// # Errors
-    /// Helm is missing, the chart is not there, or the server cannot be reached or refuses.
+    /// Downloads a chart's archive. Blocks while Helm runs.
     pub fn pull(&self, origin: &Origin, access: Option<&Access>) -> Result<Vec<u8>, String> {
         let why = match self.pulled(origin, access) {
             Ok(archive) => return Ok(archive),
@@ -51,43 +48,43 @@ impl Programs {
             Err(other) => format!("helm {other}"),
         };
         let why = first_line(&why);
-        let next = if is_refusal(&why) {
+        let next_step = if is_refusal(&why) {
             advice(origin, access)
         } else if why.contains("x509: ") {
             distrust(origin, access)
         } else {
             String::new()
         };
-        // Cut only now: half of a secret would not be found.
-        Err(crate::manifest::output::shown(&without_secret(why, access)) + &next)
+        // Redact before truncating, or part of a secret could survive.
+        Err(crate::manifest::output::shown(&without_secret(why, access)) + &next_step)
     }
 
     fn pulled(&self, origin: &Origin, access: Option<&Access>) -> Result<Vec<u8>, Failure> {
-        let work = self.work()?;
-        let folder = work.home().join("charts");
+        let work_dir = self.work()?;
+        let folder = work_dir.home().join("charts");
         let failed = |error: io::Error| Failure::Start(format!("{}: {error}", folder.display()));
         std::fs::create_dir_all(&folder).map_err(failed)?;
-        let mut keys = Vec::new();
+        let mut tls_args = Vec::new();
         if let Some(access) = access {
-            keys = lay_out(&work, origin, access).map_err(failed)?;
+            tls_args = lay_out(&work_dir, origin, access).map_err(failed)?;
             if let Some(repo) = &origin.repo {
-                let (args, password) = registration(repo, access, &keys)?;
-                self.run_online(Tool::Helm, &work, args, online(), password)?;
-                // Helm remembers them with the repository.
-                keys.clear();
+                let (args, password) = registration(repo, access, &tls_args)?;
+                self.run_online(Tool::Helm, &work_dir, args, online(), password)?;
+                // `helm repo add` has stored the TLS flags.
+                tls_args.clear();
             }
         }
-        let args = arguments(origin, access.is_some(), &folder).into_iter().chain(keys).collect();
-        self.run_online(Tool::Helm, &work, args, online(), None)?;
+        let args = arguments(origin, access.is_some(), &folder).into_iter().chain(tls_args).collect();
+        self.run_online(Tool::Helm, &work_dir, args, online(), None)?;
         let mut files = std::fs::read_dir(&folder).map_err(failed)?.flatten().map(|entry| entry.path());
         let archive = files.find(|path| path.extension().is_some_and(|end| end == "tgz"));
-        let archive = archive.ok_or_else(|| Failure::Complaint("helm fetched no archive".into()))?;
+        let archive = archive.ok_or_else(|| Failure::Complaint("helm pull produced no archive".into()))?;
         let length = std::fs::metadata(&archive).map_err(failed)?.len();
         let max = limits::FILE_BYTES_MAX;
         if usize::try_from(length).is_ok_and(|length| length <= max) {
             return std::fs::read(&archive).map_err(failed);
         }
-        Err(Failure::Complaint(format!("the chart has {length} bytes, and at most {max} are taken")))
+        Err(Failure::Complaint(format!("the chart's archive has {length} bytes; the limit is {max}")))
     }
 }
 
@@ -106,24 +103,24 @@ fn arguments(origin: &Origin, is_registered: bool, folder: &Path) -> Vec<String>
     args
 }
 
-/// Writes what Helm takes from files; gives the arguments that name those which have no fixed place.
-fn lay_out(work: &Work, origin: &Origin, access: &Access) -> io::Result<Vec<String>> {
+/// Writes the credential files, and returns the flags for those that have no default location.
+fn lay_out(work_dir: &Work, origin: &Origin, access: &Access) -> io::Result<Vec<String>> {
     let mut args = Vec::new();
     let mut name = |flag: &str, path: PathBuf| args.extend([flag.to_owned(), path.to_string_lossy().into_owned()]);
     if let Some(authorities) = &access.authorities {
-        name("--ca-file", work.keep("keys/ca.pem", authorities)?);
+        name("--ca-file", work_dir.keep("keys/ca.pem", authorities)?);
     }
     if let Some((certificate, key)) = &access.client {
-        name("--cert-file", work.keep("keys/client.pem", certificate)?);
-        name("--key-file", work.keep("keys/client.key", key)?);
+        name("--cert-file", work_dir.keep("keys/client.pem", certificate)?);
+        name("--key-file", work_dir.keep("keys/client.key", key)?);
     }
     if let (Some(oci), Some(login)) = (&origin.oci, &access.login) {
-        work.keep(REGISTRIES, registries(oci, login).as_bytes())?;
+        work_dir.keep(REGISTRIES, registries(oci, login).as_bytes())?;
     }
     Ok(args)
 }
 
-/// The file of logins that Docker made customary, with the one registry that is asked.
+/// A Docker config file with a login for this registry only.
 fn registries(oci: &str, login: &Login) -> Zeroizing<String> {
     let host = oci.strip_prefix("oci://").unwrap_or(oci).split('/').next().unwrap_or_default();
     let entry = match login {
@@ -135,11 +132,11 @@ fn registries(oci: &str, login: &Login) -> Zeroizing<String> {
     Zeroizing::new(json!({"auths": entries}).to_string())
 }
 
-/// How Helm is told of a repository, and the password that it reads. It fetches the list of charts
-/// right away, so what is wrong with the credentials shows here.
-fn registration(repo: &str, access: &Access, keys: &[String]) -> Result<(Vec<String>, Option<Secret>), Failure> {
+/// The arguments of `helm repo add`, and the password for its stdin. It fetches the index at once, so invalid
+/// credentials fail here.
+fn registration(repo: &str, access: &Access, tls_args: &[String]) -> Result<(Vec<String>, Option<Secret>), Failure> {
     let mut args: Vec<String> = ["repo", "add", REPOSITORY, repo].map(ToOwned::to_owned).into();
-    args.extend(keys.iter().cloned());
+    args.extend(tls_args.iter().cloned());
     match &access.login {
         None => Ok((args, None)),
         Some(Login::Basic { user, password }) => {
@@ -149,8 +146,8 @@ fn registration(repo: &str, access: &Access, keys: &[String]) -> Result<(Vec<Str
         Some(Login::Bearer(_)) => {
             let Access { name, place, .. } = access;
             let why = format!(
-                "credentials {name} ({place}) hold a bearerToken, which Helm shows to registries (oci) alone: put \
-                 username and password there, or a token"
+                "credentials {name} ({place}) have a bearerToken, which Helm supports only for OCI \
+                     registries; provide username and password, or a token"
             );
             Err(Failure::Complaint(why))
         }
@@ -165,7 +162,7 @@ fn online() -> Online {
     Online { read, variables }
 }
 
-/// The files and folders that say whom to trust; of folders there may be a list.
+/// The CA paths in the environment. `SSL_CERT_DIR` may be a list.
 fn authorities(variables: &[(String, String)]) -> Vec<PathBuf> {
     let paths = |(name, value): &(String, String)| match name.as_str() {
         "SSL_CERT_FILE" => vec![PathBuf::from(value)],
@@ -175,40 +172,41 @@ fn authorities(variables: &[(String, String)]) -> Vec<PathBuf> {
     variables.iter().flat_map(paths).collect()
 }
 
-/// What Helm says first, without the word that it begins with.
+/// Helm's error line, without the `Error: ` prefix.
 fn first_line(text: &str) -> String {
-    // Warnings of its own come before what went wrong.
+    // Warnings may precede the error.
     let lines = || text.lines().filter(|line| !line.trim().is_empty());
     let line = lines().find(|line| line.starts_with("Error: ")).or_else(|| lines().next());
-    line.unwrap_or("it gave no reason").trim_start_matches("Error: ").to_owned()
+    line.unwrap_or("helm failed without an error message").trim_start_matches("Error: ").to_owned()
 }
 
-/// Whether a server wants other credentials, or any.
+/// Whether the error means missing or rejected credentials.
 fn is_refusal(why: &str) -> bool {
     const WORDS: [&str; 5] = ["401", "403", "unauthorized", "forbidden", "denied"];
     let why = why.to_lowercase();
-    // As words: ports and digests have such numbers in them.
-    let mut words = why.split(|letter: char| !letter.is_ascii_alphanumeric());
+    // Match whole words, because ports and digests can contain these numbers.
+    let mut words = why.split(|character: char| !character.is_ascii_alphanumeric());
     words.any(|word| WORDS.contains(&word)) || why.contains("credential not found")
 }
 
 fn advice(origin: &Origin, access: Option<&Access>) -> String {
     match access {
         Some(Access { name, place, .. }) => format!(
-            "; the server refuses credentials {name} ({place}): put a user and token there that may read this chart"
+            "; the server rejected credentials {name} ({place}): provide a user and token that may read this \
+                 chart"
         ),
-        None => format!("; where the server wants to know who asks, write {}", naming(origin)),
+        None => format!("; if the server requires authentication, set {}", naming(origin)),
     }
 }
 
-/// What to do where the certificate is of a CA that nobody here knows.
+/// The next step for a certificate from an unknown CA.
 fn distrust(origin: &Origin, access: Option<&Access>) -> String {
     match access {
         Some(Access { name, place, .. }) => {
-            format!("; put the server's CA into ca.pem of credentials {name} ({place})")
+            format!("; add the server's CA certificate to ca.pem of credentials {name} ({place})")
         }
         None => format!(
-            "; where its CA is one of your own, put it into ca.pem of credentials, and write {}",
+            "; if the server uses a private CA, add it to ca.pem in a credentials folder, and set {}",
             naming(origin)
         ),
     }
@@ -216,12 +214,13 @@ fn distrust(origin: &Origin, access: Option<&Access>) -> String {
 
 fn naming(origin: &Origin) -> String {
     format!(
-        "`render.chartCredentials: {{URL: NAME}}` for a dependency or helmCharts, else write `credentials: NAME` beside {}",
+        "`render.chartCredentials: {{URL: NAME}}` for a dependency or helmCharts, or otherwise `credentials: \
+             NAME` beside {}",
         if origin.repo.is_some() { "repo" } else { "oci" }
     )
 }
 
-/// No server should send back what it was told, and none is trusted not to.
+/// Redacts the secret, in case a server echoes it in its error.
 fn without_secret(text: String, access: Option<&Access>) -> String {
     let Some(login) = access.and_then(|access| access.login.as_ref()) else { return text };
     let mut text = text.replace(login.secret(), "***");
@@ -247,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_helm_is_asked_for() {
+    fn builds_pull_arguments() {
         let of = |origin: &Origin, known| arguments(origin, known, Path::new("/o")).join(" ");
         let repo = origin(Some("https://c.example.com"), None);
         assert_eq!(of(&repo, false), "pull web --repo https://c.example.com --version 1.2.3 --destination /o");
@@ -259,20 +258,20 @@ mod tests {
     }
 
     #[test]
-    fn no_argument_holds_a_secret() {
-        let keys = ["--ca-file".to_owned(), "/k/ca.pem".to_owned()];
-        let (args, password) = registration("https://c.example.com", &access(), &keys).unwrap();
+    fn arguments_contain_no_secret() {
+        let tls_args = ["--ca-file".to_owned(), "/k/ca.pem".to_owned()];
+        let (args, password) = registration("https://c.example.com", &access(), &tls_args).unwrap();
         let args = args.join(" ");
-        let wanted = "repo add private https://c.example.com --ca-file /k/ca.pem --username=ada --password-stdin";
-        assert_eq!(args, wanted);
+        let expected = "repo add private https://c.example.com --ca-file /k/ca.pem --username=ada --password-stdin";
+        assert_eq!(args, expected);
         assert_eq!(password.unwrap().as_slice(), b"hunter2");
         let bearer = Access { login: Some(Login::Bearer(Zeroizing::new("x".into()))), ..access() };
-        let refused = registration("https://c.example.com", &bearer, &[]).err().unwrap().to_string();
-        assert!(refused.contains("charts (/c/charts)") && refused.contains("username"), "{refused}");
+        let error = registration("https://c.example.com", &bearer, &[]).err().unwrap().to_string();
+        assert!(error.contains("charts (/c/charts)") && error.contains("username"), "{error}");
     }
 
     #[test]
-    fn a_registry_is_told_what_belongs_to_it() {
+    fn registry_config_has_only_that_registry() {
         let login = access().login.unwrap();
         let file = |oci: &str| registries(oci, &login).to_string();
         assert_eq!(
@@ -285,20 +284,20 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_names_the_credentials_and_no_secret() {
+    fn auth_error_names_credentials_but_no_secret() {
         let repo = origin(Some("https://c.example.com"), None);
         assert!(is_refusal("failed to fetch https://x : 401 Unauthorized") && is_refusal("status code 403: denied"));
         assert!(!is_refusal("dial tcp 127.0.0.1:40123: connection refused") && !is_refusal("no such host"));
         assert!(advice(&repo, Some(&access())).contains("credentials charts (/c/charts)"));
         assert!(advice(&repo, None).contains("`credentials: NAME` beside repo"));
-        assert!(distrust(&repo, None).ends_with("write `credentials: NAME` beside repo"));
+        assert!(distrust(&repo, None).ends_with("otherwise `credentials: NAME` beside repo"));
         assert!(distrust(&repo, Some(&access())).ends_with("ca.pem of credentials charts (/c/charts)"));
-        let told = without_secret("said hunter2 and YWRhOmh1bnRlcjI=".into(), Some(&access()));
-        assert_eq!(told, "said *** and ***");
+        let redacted = without_secret("said hunter2 and YWRhOmh1bnRlcjI=".into(), Some(&access()));
+        assert_eq!(redacted, "said *** and ***");
     }
 
     #[test]
-    fn what_the_environment_says_of_trust_and_proxies() {
+    fn request_has_ca_paths_but_no_proxy_password() {
         let variable = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let variables = vec![
             variable("SSL_CERT_FILE", "/a/ca.pem"),
@@ -307,8 +306,8 @@ mod tests {
         ];
         let read = authorities(&variables);
         assert_eq!(read, ["/a/ca.pem", "/b", "/c"].map(PathBuf::from));
-        // The request is an argument, which everybody on the machine can read.
-        let said = serde_json::to_string(&Online { read, variables }).unwrap_or_default();
-        assert!(said.contains("/b") && !said.contains("hunter2"), "{said}");
+        // The request is passed as an argument, which any local user can read.
+        let request = serde_json::to_string(&Online { read, variables }).unwrap_or_default();
+        assert!(request.contains("/b") && !request.contains("hunter2"), "{request}");
     }
 }

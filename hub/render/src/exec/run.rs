@@ -1,4 +1,4 @@
-//! One run of a program, seen from outside: what it may take, and what became of it.
+//! Supervises one run of a program: enforces its limits, collects its output and classifies failures.
 
 use std::io::{Read, Write as _};
 use std::os::unix::process::ExitStatusExt as _;
@@ -15,16 +15,15 @@ use zeroize::Zeroizing;
 use super::child::{CHILD_ARG, Request};
 use super::spawn::spawn;
 
-/// What one run may take.
+/// The resource limits of one run.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Time on the clock, in seconds.
+    /// Wall-clock time.
     pub secs: u64,
-    /// Processor time, in seconds.
     pub cpu_secs: u64,
-    /// Resident memory, in bytes.
+    /// Resident memory.
     pub memory_bytes: u64,
-    /// What it may print, in bytes.
+    /// The size of stdout.
     pub output_bytes: usize,
 }
 
@@ -39,79 +38,69 @@ impl Default for Limits {
     }
 }
 
-/// Why a run gave nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Failure {
-    /// It did not begin.
     #[error("cannot be started: {0}")]
     Start(String),
-    /// Too long.
-    #[error("took longer than {0} s and was ended; simplify it, or split the bundle")]
+    #[error("timed out after {0} s; simplify the templates, or split the bundle")]
     Time(u64),
-    /// Too much memory.
-    #[error("needed more than {0} bytes of memory and was ended; simplify it, or split the bundle")]
+    #[error("exceeded the memory limit of {0} bytes; simplify the templates, or split the bundle")]
     Memory(u64),
-    /// Too much output.
-    #[error("printed more than {0} bytes and was ended; simplify it, or split the bundle")]
+    #[error("exceeded the output limit of {0} bytes; simplify the templates, or split the bundle")]
     Output(usize),
-    /// Nobody waits for it any more.
-    #[error("was ended, since nobody wants it any more")]
+    #[error("was cancelled because the rendering is no longer needed")]
     Unwanted,
-    /// The kernel ended it.
-    #[error("was ended by the system: it used more than {0} s of processor time, or the machine has no memory left")]
+    #[error("was killed by the kernel: it exceeded {0} s of CPU time, or the host ran out of memory")]
     Killed(u64),
-    /// It says that something is wrong.
+    /// The program exited with this error output.
     #[error("{0}")]
     Complaint(String),
 }
 
-/// What nobody but the program may read: it goes through a pipe, since arguments and environment are
-/// there for everybody on the machine, or for each of its own children.
+/// Passed through a pipe, because other users can read a program's arguments and its children inherit its environment.
 pub(super) type Secret = Zeroizing<Vec<u8>>;
 
 impl Failure {
-    /// Whether it lies with the machine, so that the same run may do in a minute: on a machine that is
-    /// busy, time and memory run out for what is fine on any other.
+    /// Whether a retry may succeed. On a busy host, valid input can exceed the time and memory limits.
     pub(crate) const fn passes(&self) -> bool {
         matches!(self, Self::Start(_) | Self::Time(_) | Self::Memory(_) | Self::Killed(_) | Self::Unwanted)
     }
 }
 
-/// What there is to run.
 pub(super) struct Job<'a> {
     pub(super) request: Request,
     pub(super) folder: &'a Path,
     pub(super) env: Vec<(String, String)>,
-    /// At most `limits::CREDENTIAL_BYTES_MAX`, which a pipe takes before anybody reads it.
+    /// At most `limits::CREDENTIAL_BYTES_MAX`, which fits in the pipe's buffer.
     pub(super) stdin: Option<Secret>,
     pub(super) limits: Limits,
     pub(super) child: &'a Path,
-    /// Asked meanwhile, again and again: where it is not, the program is ended.
+    /// Polled during the run. The program is killed when this returns `false`.
     pub(super) is_wanted: &'a dyn Fn() -> bool,
 }
 
-/// What the threads that read say.
+/// A message from a pipe's reader thread.
 enum Said {
     Out(Vec<u8>),
     Complaint(Vec<u8>),
     TooMuch,
 }
 
-/// Runs to the end; what was printed is the answer.
+/// Runs a program to completion and returns its stdout.
 pub(super) fn run(job: Job<'_>) -> Result<Vec<u8>, Failure> {
     let mut child = start(&job)?;
     if let (Some(mut pipe), Some(secret)) = (child.stdin.take(), &job.stdin) {
-        // A program that ended at once says itself why.
+        // A program that exits early reports its own error.
         let _ = pipe.write_all(secret);
     }
-    let said = listen(&mut child, job.limits.output_bytes);
-    let ended = attend(&child, &said, &job);
-    if ended.is_err() {
+    let events = listen(&mut child, job.limits.output_bytes);
+    let output = attend(&child, &events, &job);
+    if output.is_err() {
         end(&child);
     }
     let status = child.wait().map_err(|error| Failure::Start(error.to_string()))?;
-    let (out, complaint) = ended?;
-    judge(status, out, &complaint, &job.limits)
+    let (stdout, stderr) = output?;
+    judge(status, stdout, &stderr, &job.limits)
 }
 
 fn start(job: &Job<'_>) -> Result<Child, Failure> {
@@ -125,53 +114,53 @@ fn start(job: &Job<'_>) -> Result<Child, Failure> {
     spawn(command).map_err(|error| Failure::Start(error.to_string()))
 }
 
-/// Reads both pipes to their ends, each in a thread, since a full pipe would block the program.
+/// Reads stdout and stderr in separate threads, because a full pipe would block the program.
 fn listen(child: &mut Child, output_bytes: usize) -> Receiver<Said> {
-    let (sender, said) = channel();
-    let out = child.stdout.take().map(|pipe| Box::new(pipe) as Box<dyn Read + Send>);
-    let complaint = child.stderr.take().map(|pipe| Box::new(pipe) as Box<dyn Read + Send>);
-    let tell = |pipe: Option<Box<dyn Read + Send>>, sender: Sender<Said>, max, is_out| {
+    let (sender, events) = channel();
+    let stdout = child.stdout.take().map(|pipe| Box::new(pipe) as Box<dyn Read + Send>);
+    let stderr = child.stderr.take().map(|pipe| Box::new(pipe) as Box<dyn Read + Send>);
+    let spawn_reader = |pipe: Option<Box<dyn Read + Send>>, sender: Sender<Said>, max, is_stdout| {
         let serve = move || {
-            let said = match (pipe.map(|pipe| read_to(pipe, max)).unwrap_or_default(), is_out) {
+            let events = match (pipe.map(|pipe| read_to(pipe, max)).unwrap_or_default(), is_stdout) {
                 (Some(bytes), true) => Said::Out(bytes),
                 (None, true) => Said::TooMuch,
                 (bytes, false) => Said::Complaint(bytes.unwrap_or_default()),
             };
-            // Nobody listens any more where the program was ended.
-            let _ = sender.send(said);
+            // The receiver is gone if the program was killed.
+            let _ = sender.send(events);
         };
-        // Where no thread can be made, the sender goes and the run ends.
+        // If the thread cannot start, the sender is dropped and the run fails.
         let _ = thread::Builder::new().name("render-reader".into()).spawn(serve);
     };
-    tell(out, sender.clone(), output_bytes, true);
-    tell(complaint, sender, limits::RENDER_COMPLAINT_BYTES_MAX, false);
-    said
+    spawn_reader(stdout, sender.clone(), output_bytes, true);
+    spawn_reader(stderr, sender, limits::RENDER_COMPLAINT_BYTES_MAX, false);
+    events
 }
 
-/// Everything up to the end; `None` where there is more than `max`.
+/// Reads to the end; `None` if there are more than `max` bytes.
 fn read_to(pipe: impl Read, max: usize) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
-    let room = u64::try_from(max).unwrap_or(u64::MAX).saturating_add(1);
-    // A pipe that breaks ends here as one that closes.
-    let _ = pipe.take(room).read_to_end(&mut bytes);
+    let limit = u64::try_from(max).unwrap_or(u64::MAX).saturating_add(1);
+    // A broken pipe is treated as closed.
+    let _ = pipe.take(limit).read_to_end(&mut bytes);
     (bytes.len() <= max).then_some(bytes)
 }
 
-/// Waits for both pipes to close, and looks after time and memory meanwhile.
-fn attend(child: &Child, said: &Receiver<Said>, job: &Job<'_>) -> Result<(Vec<u8>, Vec<u8>), Failure> {
+/// Waits for both pipes to close, while enforcing the limits and checking for cancellation.
+fn attend(child: &Child, events: &Receiver<Said>, job: &Job<'_>) -> Result<(Vec<u8>, Vec<u8>), Failure> {
     let limits = &job.limits;
     let deadline = Instant::now() + Duration::from_secs(limits.secs);
-    let (mut out, mut complaint) = (None, None);
+    let (mut stdout, mut stderr) = (None, None);
     loop {
-        match said.recv_timeout(Duration::from_millis(limits::RENDER_POLL_MILLIS)) {
-            Ok(Said::Out(bytes)) => out = Some(bytes),
-            Ok(Said::Complaint(bytes)) => complaint = Some(bytes),
+        match events.recv_timeout(Duration::from_millis(limits::RENDER_POLL_MILLIS)) {
+            Ok(Said::Out(bytes)) => stdout = Some(bytes),
+            Ok(Said::Complaint(bytes)) => stderr = Some(bytes),
             Ok(Said::TooMuch) => return Err(Failure::Output(limits.output_bytes)),
             Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) => return Err(Failure::Start("its output cannot be read".into())),
+            Err(RecvTimeoutError::Disconnected) => return Err(Failure::Start("cannot read its output".into())),
         }
-        if let (Some(out), Some(complaint)) = (&mut out, &mut complaint) {
-            return Ok((std::mem::take(out), std::mem::take(complaint)));
+        if let (Some(stdout), Some(stderr)) = (&mut stdout, &mut stderr) {
+            return Ok((std::mem::take(stdout), std::mem::take(stderr)));
         }
         if Instant::now() > deadline {
             return Err(Failure::Time(limits.secs));
@@ -185,7 +174,7 @@ fn attend(child: &Child, said: &Receiver<Said>, job: &Job<'_>) -> Result<(Vec<u8
     }
 }
 
-/// Resident memory of a process, in bytes; 0 where it has ended.
+/// The resident memory of a process; 0 if it has exited.
 fn resident_bytes(pid: u32) -> u64 {
     let pages = std::fs::read_to_string(format!("/proc/{pid}/statm"))
         .ok()
@@ -194,22 +183,22 @@ fn resident_bytes(pid: u32) -> u64 {
     pages.unwrap_or_default().saturating_mul(page)
 }
 
-/// Ends the program and all that it started. It has not been waited for, so the number is its own.
+/// Kills the program's process group. The child has not been reaped yet, so its id cannot have been reused.
 fn end(child: &Child) {
     if let Some(pid) = i32::try_from(child.id()).ok().and_then(Pid::from_raw) {
-        // It may have ended by itself.
+        // It may already have exited.
         let _ = kill_process_group(pid, Signal::KILL);
     }
 }
 
-fn judge(status: ExitStatus, out: Vec<u8>, complaint: &[u8], limits: &Limits) -> Result<Vec<u8>, Failure> {
+fn judge(status: ExitStatus, stdout: Vec<u8>, stderr: &[u8], limits: &Limits) -> Result<Vec<u8>, Failure> {
     if status.success() {
-        return Ok(out);
+        return Ok(stdout);
     }
     if status.signal() == Some(Signal::KILL.as_raw()) {
         return Err(Failure::Killed(limits.cpu_secs));
     }
-    let text = String::from_utf8_lossy(complaint);
+    let text = String::from_utf8_lossy(stderr);
     let text = text.trim();
-    Err(Failure::Complaint(if text.is_empty() { format!("ended with {status}") } else { text.to_owned() }))
+    Err(Failure::Complaint(if text.is_empty() { format!("exited with {status}") } else { text.to_owned() }))
 }

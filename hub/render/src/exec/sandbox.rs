@@ -1,5 +1,5 @@
-//! What the kernel takes away from this process and all that it becomes: the network, and every
-//! file that is not named. What a kernel does not offer is left out, and told.
+//! Restricts this process, and the program that it executes, with Landlock and a network namespace. Restrictions that
+//! the kernel lacks are skipped and reported.
 
 use std::path::PathBuf;
 
@@ -11,31 +11,28 @@ use rustix::thread::UnshareFlags;
 
 use super::child::Enforced;
 
-/// What a program that is not linked statically needs of the system.
+/// Needed by dynamically linked programs.
 const LIBRARIES: [&str; 5] = ["/lib", "/lib64", "/usr/lib", "/usr/lib64", "/etc/ld.so.cache"];
-/// Devices without content.
+/// Devices that expose no data of the host.
 const DEVICES: [&str; 3] = ["/dev/null", "/dev/zero", "/dev/urandom"];
 
-/// Goes into a network namespace that has nothing in it, not even loopback that is up. Whether it
-/// was let.
+/// Enters an empty network namespace, in which even loopback is down. Returns whether it succeeded.
 #[allow(unsafe_code, reason = "the flags decide whether unsharing is safe, so the call is unsafe")]
 pub(super) fn leave_network() -> bool {
-    // With a user namespace, nobody needs to be root for it.
+    // With a user namespace, this does not require root.
     [UnshareFlags::NEWUSER | UnshareFlags::NEWNET, UnshareFlags::NEWNET]
         .into_iter()
-        // SAFETY: neither flag touches the table of file descriptors, which is what could break.
+        // SAFETY: neither flag unshares the file descriptor table, which is what makes the call unsafe.
         .any(|flags| unsafe { rustix::thread::unshare_unsafe(flags) }.is_ok())
 }
 
-/// Leaves nothing to read but `read`, nothing to write but `write`, and no network unless it is
-/// meant to be `online`.
-///
-/// # Errors
-/// The kernel offers it and refuses it all the same.
+/// Allows reading only `read` and writing only `write`, and blocks TCP unless `online`. Fails only if the kernel
+/// supports Landlock but rejects the rules.
 pub(super) fn restrict(read: &[PathBuf], write: &[PathBuf], online: bool) -> Result<Enforced, String> {
-    let status = landlock(read, write, online).map_err(|error| format!("files cannot be restricted: {error}"))?;
+    let status =
+        landlock(read, write, online).map_err(|error| format!("cannot restrict file access with Landlock: {error}"))?;
     let files = status.ruleset != RulesetStatus::NotEnforced;
-    // Restrictions of TCP came later than those of files.
+    // Landlock gained its TCP rules later than its file rules.
     Ok(Enforced { files, network: status.ruleset == RulesetStatus::FullyEnforced })
 }
 

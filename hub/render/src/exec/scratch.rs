@@ -1,7 +1,7 @@
-//! Where runs have their folders: one of the hub's own, or a temporary one that goes with the process.
+//! Manages the scratch folder that contains the work directories: either a configured one or a temporary one.
 //!
-//! A process that is ended by a signal leaves its temporary folder behind, with values in it. So nobody
-//! else may look into one, and the next process removes those that no process holds any more.
+//! A killed process leaves its temporary folder behind, and that may contain Helm values. The folder is therefore
+//! private to the user, and the next process removes any that no process has locked.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -14,65 +14,64 @@ use tempfile::TempDir;
 use super::{WORK_PREFIX, work_dir};
 
 const PREFIX: &str = "drover-render-";
-/// The file in a temporary folder that its process holds locked.
+/// The file that a process keeps locked in its temporary folder.
 const HELD: &str = "held";
-/// Younger ones may be those of a process that is about to lock them.
+/// A younger folder may belong to a process that has not locked it yet.
 const AGE_MIN: Duration = Duration::from_secs(60);
 
-/// Where runs have their folders.
 #[derive(Debug)]
 pub(super) struct Scratch {
     pub(super) folder: PathBuf,
-    /// Keeps a temporary folder, locked, as long as it is needed.
+    /// Keeps a temporary folder and its lock alive.
     _temporary: Option<(TempDir, File)>,
 }
 
 impl Scratch {
-    /// What an earlier process left there goes.
-    pub(super) fn make(given: Option<&Path>) -> Result<Self, String> {
-        let place = std::env::temp_dir();
-        let made = match given {
+    /// Prepares the folder, removing the leftovers of earlier processes.
+    pub(super) fn make(configured: Option<&Path>) -> Result<Self, String> {
+        let parent = std::env::temp_dir();
+        let created = match configured {
             Some(folder) => Self::given(folder),
-            None => Self::temporary(&place),
+            None => Self::temporary(&parent),
         };
-        made.map_err(|error| {
-            format!("the folder {} for renderings cannot be used: {error}", given.unwrap_or(&place).display())
+        created.map_err(|error| {
+            format!("cannot use scratch folder {} for rendering: {error}", configured.unwrap_or(&parent).display())
         })
     }
 
     fn given(folder: &Path) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
         work_dir::empty(folder, WORK_PREFIX)?;
-        // Programs are given absolute paths without links in them.
+        // Programs need absolute paths without symbolic links.
         Ok(Self { folder: folder.canonicalize()?, _temporary: None })
     }
 
-    fn temporary(place: &Path) -> io::Result<Self> {
-        sweep(place);
+    fn temporary(parent: &Path) -> io::Result<Self> {
+        sweep(parent);
         let mut builder = tempfile::Builder::new();
-        let made = builder.prefix(PREFIX).permissions(Permissions::from_mode(0o700)).tempdir_in(place)?;
-        let held = File::create_new(made.path().join(HELD))?;
-        held.try_lock()?;
-        Ok(Self { folder: made.path().canonicalize()?, _temporary: Some((made, held)) })
+        let created = builder.prefix(PREFIX).permissions(Permissions::from_mode(0o700)).tempdir_in(parent)?;
+        let lock = File::create_new(created.path().join(HELD))?;
+        lock.try_lock()?;
+        Ok(Self { folder: created.path().canonicalize()?, _temporary: Some((created, lock)) })
     }
 }
 
-/// Removes the folders of this user that no process holds. What cannot be looked at is left.
-fn sweep(place: &Path) {
-    let Ok(entries) = fs::read_dir(place) else { return };
+/// Removes this user's unlocked temporary folders. Errors are ignored.
+fn sweep(parent: &Path) {
+    let Ok(entries) = fs::read_dir(parent) else { return };
     let own = rustix::process::geteuid().as_raw();
     for entry in entries.flatten() {
         let is_ours = entry.file_name().to_string_lossy().starts_with(PREFIX)
-            && entry.metadata().is_ok_and(|found| found.is_dir() && found.uid() == own && is_old(&found));
+            && entry.metadata().is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == own && is_old(&metadata));
         if is_ours && !is_held(&entry.path()) {
-            // Another process may be doing the same.
+            // Another process may be removing it too.
             let _ = fs::remove_dir_all(entry.path());
         }
     }
 }
 
-fn is_old(found: &fs::Metadata) -> bool {
-    found.modified().is_ok_and(|time| time.elapsed().is_ok_and(|age| age > AGE_MIN))
+fn is_old(metadata: &fs::Metadata) -> bool {
+    metadata.modified().is_ok_and(|time| time.elapsed().is_ok_and(|age| age > AGE_MIN))
 }
 
 fn is_held(folder: &Path) -> bool {
@@ -94,19 +93,19 @@ mod tests {
     }
 
     #[test]
-    fn what_an_ended_process_left_goes_and_what_another_uses_stays() {
-        let place = tempfile::tempdir().unwrap();
-        let left = place.path().join(format!("{PREFIX}left"));
-        let fresh = place.path().join(format!("{PREFIX}fresh"));
-        for folder in [&left, &fresh] {
+    fn removes_only_abandoned_folders() {
+        let parent = tempfile::tempdir().unwrap();
+        let abandoned = parent.path().join(format!("{PREFIX}left"));
+        let fresh = parent.path().join(format!("{PREFIX}fresh"));
+        for folder in [&abandoned, &fresh] {
             fs::create_dir_all(folder.join("work-1/in")).unwrap();
         }
-        fs::write(left.join(HELD), "").unwrap();
-        age(&left);
-        let used = Scratch::temporary(place.path()).unwrap();
+        fs::write(abandoned.join(HELD), "").unwrap();
+        age(&abandoned);
+        let used = Scratch::temporary(parent.path()).unwrap();
         age(&used.folder);
-        let other = Scratch::temporary(place.path()).unwrap();
-        assert!(!left.exists() && fresh.exists() && used.folder.exists() && other.folder.exists());
-        assert_eq!(fs::metadata(&other.folder).unwrap().mode() & 0o777, 0o700, "nobody else may look into it");
+        let other = Scratch::temporary(parent.path()).unwrap();
+        assert!(!abandoned.exists() && fresh.exists() && used.folder.exists() && other.folder.exists());
+        assert_eq!(fs::metadata(&other.folder).unwrap().mode() & 0o777, 0o700, "the folder must be private");
     }
 }

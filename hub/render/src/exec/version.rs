@@ -1,8 +1,8 @@
-//! Versions of the programs: how they print them, and which of them will do.
+//! Parses the versions of Helm and Kustomize, and checks that they are supported.
 
 use super::Tool;
 
-/// Oldest and newest versions that were tried, as (major, minor); of the newest, its whole major line.
+/// The oldest supported (major, minor) version, and the newest supported major version.
 const fn tried(tool: Tool) -> ((u64, u64), u64) {
     match tool {
         Tool::Helm => ((3, 14), 4),
@@ -18,28 +18,25 @@ pub(super) const fn question(tool: Tool) -> &'static [&'static str] {
     }
 }
 
-/// The version in what a program printed, without its `v`: `4.3.1`.
-///
-/// # Errors
-/// What is wrong with it, and what would do.
-pub(super) fn check(tool: Tool, printed: &str) -> Result<String, String> {
+/// Extracts the version, such as `4.3.1`, from a program's output. Fails if it is not supported.
+pub(super) fn check(tool: Tool, output: &str) -> Result<String, String> {
     let ((major_min, minor_min), major_max) = tried(tool);
-    let wanted = format!("{tool} {major_min}.{minor_min} up to {major_max}.x");
-    let Some((text, (major, minor))) = printed.split_whitespace().find_map(parse) else {
-        return Err(format!("does not say which version it is; install {wanted}"));
+    let supported = format!("{tool} {major_min}.{minor_min} up to {major_max}.x");
+    let Some((text, (major, minor))) = output.split_whitespace().find_map(parse) else {
+        return Err(format!("reported no recognizable version; install {supported}"));
     };
     if (major, minor) < (major_min, minor_min) {
-        return Err(format!("is {text}, which is too old; install {wanted}"));
+        return Err(format!("is version {text}, which is too old; install {supported}"));
     }
     if major > major_max {
-        return Err(format!("is {text}, which is newer than what was tried; install {wanted}"));
+        return Err(format!("is version {text}, which is newer than any tested version; install {supported}"));
     }
     Ok(text)
 }
 
 /// Reads `v4.3.1+g1234567` as `4.3.1`, 4 and 3.
 fn parse(word: &str) -> Option<(String, (u64, u64))> {
-    // Older ones of Kustomize print {kustomize/v5.0.0 …}.
+    // Older Kustomize versions print `{kustomize/v5.0.0 …}`.
     let text = word.trim_start_matches(['{', '(']);
     let text = text.strip_prefix("kustomize/").unwrap_or(text);
     let text = text.strip_prefix('v').unwrap_or(text);
@@ -55,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_as_they_are_printed() {
+    fn parses_version_output() {
         assert_eq!(check(Tool::Helm, "v4.3.1").as_deref(), Ok("4.3.1"));
         assert_eq!(check(Tool::Helm, "v3.14.0+gc4e37b3\n").as_deref(), Ok("3.14.0"));
         assert_eq!(check(Tool::Kustomize, "v5.8.1\n").as_deref(), Ok("5.8.1"));
@@ -63,18 +60,18 @@ mod tests {
     }
 
     #[test]
-    fn versions_that_were_not_tried_are_refused() {
-        for (tool, printed, word) in [
+    fn rejects_unsupported_versions() {
+        for (tool, output, word) in [
             (Tool::Helm, "v3.13.9", "too old; install helm 3.14"),
             (Tool::Helm, "v2.17.0", "too old"),
-            (Tool::Helm, "v5.0.0", "newer than what was tried"),
+            (Tool::Helm, "v5.0.0", "newer than any tested version"),
             (Tool::Kustomize, "v4.5.7", "too old; install kustomize 5.0"),
             (Tool::Kustomize, "v6.0.0", "newer"),
-            (Tool::Kustomize, "(devel)", "does not say"),
-            (Tool::Helm, "", "does not say"),
+            (Tool::Kustomize, "(devel)", "no recognizable version"),
+            (Tool::Helm, "", "no recognizable version"),
         ] {
-            let refused = check(tool, printed).err().unwrap_or_default();
-            assert!(refused.contains(word), "{printed}: {refused}");
+            let error = check(tool, output).err().unwrap_or_default();
+            assert!(error.contains(word), "{output}: {error}");
         }
     }
 }

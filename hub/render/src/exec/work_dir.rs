@@ -1,4 +1,4 @@
-//! The folder of one rendering: what the program reads, and where it may write.
+//! The work directory of one rendering, with a read-only input folder and a writable home.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -7,7 +7,7 @@ use std::path::{Component, Path, PathBuf};
 
 use tempfile::TempDir;
 
-/// A private folder, removed when it is dropped.
+/// A private folder that is removed on drop.
 #[derive(Debug)]
 pub(crate) struct Work {
     input: PathBuf,
@@ -16,29 +16,27 @@ pub(crate) struct Work {
 }
 
 impl Work {
-    pub(super) fn new(place: &Path, prefix: &str) -> io::Result<Self> {
-        let folder = TempDir::with_prefix_in(prefix, place)?;
+    pub(super) fn new(parent: &Path, prefix: &str) -> io::Result<Self> {
+        let folder = TempDir::with_prefix_in(prefix, parent)?;
         let (input, home) = (folder.path().join("in"), folder.path().join("home"));
         fs::create_dir(&input)?;
         fs::create_dir(&home)?;
         Ok(Self { input, home, folder })
     }
 
-    /// What the program may read.
     pub(crate) fn input(&self) -> &Path {
         &self.input
     }
 
-    /// What it may write to.
     pub(super) fn home(&self) -> &Path {
         &self.home
     }
 
-    /// Writes one file for the program to read; its path is relative and stays below the folder.
+    /// Writes an input file. The path must be relative and stay inside the input folder.
     pub(crate) fn lay_out(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
-        let stays = Path::new(path).components().all(|part| matches!(part, Component::Normal(_)));
-        if !stays || path.is_empty() {
-            return Err(io::Error::other("the path leaves its folder"));
+        let is_inside = Path::new(path).components().all(|part| matches!(part, Component::Normal(_)));
+        if !is_inside || path.is_empty() {
+            return Err(io::Error::other("the path is outside the work directory"));
         }
         let target = self.input.join(path);
         if let Some(parent) = target.parent() {
@@ -47,7 +45,7 @@ impl Work {
         fs::write(target, bytes)
     }
 
-    /// Writes one file for the program's own eyes, beside what it writes itself; gives its path.
+    /// Writes a file with mode 0600 to the program's home, and returns its path.
     pub(super) fn keep(&self, path: &str, bytes: &[u8]) -> io::Result<PathBuf> {
         let target = self.home.join(path);
         if let Some(parent) = target.parent() {
@@ -58,7 +56,7 @@ impl Work {
         Ok(target)
     }
 
-    /// Takes the folder's own path out of what a program says, so that paths are those of the source.
+    /// Removes the work directory's path from a program's message, leaving paths relative to the source.
     pub(crate) fn strip(&self, text: &str) -> String {
         let input = self.input.to_string_lossy();
         let text = text.replace(&format!("{input}/"), "").replace(&*input, ".");
@@ -66,9 +64,9 @@ impl Work {
     }
 }
 
-/// Removes what an earlier process left.
-pub(super) fn empty(place: &Path, prefix: &str) -> io::Result<()> {
-    for entry in fs::read_dir(place)?.flatten() {
+/// Removes the work directories of an earlier process.
+pub(super) fn empty(parent: &Path, prefix: &str) -> io::Result<()> {
+    for entry in fs::read_dir(parent)?.flatten() {
         if entry.file_name().to_string_lossy().starts_with(prefix) {
             fs::remove_dir_all(entry.path())?;
         }
@@ -82,24 +80,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_stay_below_the_folder() {
-        let place = tempfile::tempdir().unwrap();
-        let work = Work::new(place.path(), "work-").unwrap();
+    fn rejects_paths_outside_the_folder() {
+        let parent = tempfile::tempdir().unwrap();
+        let work = Work::new(parent.path(), "work-").unwrap();
         work.lay_out("a/b.yaml", b"x").unwrap();
         assert_eq!(fs::read(work.input().join("a/b.yaml")).unwrap(), b"x");
         for path in ["../x", "/x", "a/../../x", ""] {
             assert!(work.lay_out(path, b"x").is_err(), "{path}");
         }
         drop(work);
-        assert_eq!(fs::read_dir(place.path()).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 0);
     }
 
     #[test]
-    fn what_a_killed_process_left_goes() {
-        let place = tempfile::tempdir().unwrap();
-        fs::create_dir_all(place.path().join("work-1/in")).unwrap();
-        fs::create_dir(place.path().join("other")).unwrap();
-        empty(place.path(), "work-").unwrap();
-        assert!(place.path().join("other").exists() && !place.path().join("work-1").exists());
+    fn removes_leftover_work_directories() {
+        let parent = tempfile::tempdir().unwrap();
+        fs::create_dir_all(parent.path().join("work-1/in")).unwrap();
+        fs::create_dir(parent.path().join("other")).unwrap();
+        empty(parent.path(), "work-").unwrap();
+        assert!(parent.path().join("other").exists() && !parent.path().join("work-1").exists());
     }
 }

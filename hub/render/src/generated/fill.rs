@@ -23,7 +23,7 @@ struct Hole {
     number: usize,
     is_certificate: bool,
     range: Range<usize>,
-    /// Identifies the place across releases: the object, the field and the word before the value.
+    /// Identifies the placeholder across releases, by its object, its field and the word before it.
     key: String,
 }
 
@@ -34,11 +34,8 @@ struct Field {
     holes: Vec<Hole>,
 }
 
-/// The variant of one cluster. `previous` holds the objects of its earlier variants, the most authoritative first. `generate` runs Helm,
-/// and is called only if they lack a value.
-///
-/// # Errors
-/// Those of `generate`, or a filled object is invalid.
+/// Builds the variant of one cluster. `previous` holds the objects of its earlier variants, the most authoritative
+/// first. `generate` runs Helm, and is called only if they lack a value.
 pub fn instantiate(
     input: &RenderInput,
     template: &[Object],
@@ -48,7 +45,7 @@ pub fn instantiate(
     let defect = |message: String| Unrendered::from(held(input, vec![at_file(&input.path, message)]));
     let manifests = template.iter().map(Object::manifest).enumerate();
     let marked = manifests.filter(|(_, manifest)| object::annotation(manifest, GENERATED).is_some());
-    let mut marked: Vec<(usize, Vec<Field>, Json)> = marked.map(|(at, one)| (at, fields(&one), one)).collect();
+    let mut marked: Vec<(usize, Vec<Field>, Json)> = marked.map(|(at, entry)| (at, fields(&entry), entry)).collect();
 
     let holes: Vec<&Hole> = marked.iter().flat_map(|(_, fields, _)| fields).flat_map(|field| &field.holes).collect();
     let mut values = kept_values(&holes, previous);
@@ -151,7 +148,7 @@ fn fields(manifest: &Json) -> Vec<Field> {
             _ => {}
         }
     }
-    found.sort_by(|one, other| one.pointer.cmp(&other.pointer));
+    found.sort_by(|entry, other| entry.pointer.cmp(&other.pointer));
     found
 }
 
@@ -162,7 +159,8 @@ fn holes(text: &str, place: &str, certificate_revision: &str) -> Vec<Hole> {
     for (start, prefix) in starts {
         let end = start + prefix.len() + NUMBER_DIGITS;
         let Some(number) = text.get(start + prefix.len()..end).and_then(|digits| digits.parse().ok()) else { continue };
-        let words = text[after..start].rsplit(|letter: char| !letter.is_alphanumeric() && !"_-.".contains(letter));
+        let words =
+            text[after..start].rsplit(|character: char| !character.is_alphanumeric() && !"_-.".contains(character));
         let label = words.into_iter().find(|word| !word.is_empty()).unwrap_or_default();
         let occurrence = *seen.entry(label).and_modify(|count| *count += 1).or_default();
         let is_certificate = prefix == CERTIFICATE;

@@ -23,36 +23,33 @@ struct Difference {
     second: Text,
 }
 
-/// Turns `first` into the template. Appends the values that it had to those of the bundle's other charts, and returns a note
-/// for each object that has any.
-///
-/// # Errors
-/// The renderings differ in something other than text, such as a name or the number of objects.
+/// Turns `first` into the template, appends its generated values to `values`, and returns a note for each object that
+/// has any. Fails if the renderings differ in something other than text, such as a name or the number of objects.
 pub(crate) fn mask(first: &mut [Placed], second: &[Placed], values: &mut Values) -> Result<Vec<Defect>, Defect> {
     let differences = compare(first, second)?;
     let mut found = Found(values.0.drain(..).map(|value| (value, String::new())).collect());
     let mut notes = std::collections::BTreeMap::new();
     // Whole values first, so that they are recognised inside other text whatever characters they contain.
-    for one in differences.iter().filter(|one| !one.is_checksum() && one.is_whole()) {
-        found.number(&one.first.plain, &one.second.plain);
+    for current in differences.iter().filter(|current| !current.is_checksum() && current.is_whole()) {
+        found.number(&current.first.plain, &current.second.plain);
     }
     let whole = found.0.clone();
-    for one in &differences {
+    for current in &differences {
         let is_beside_certificate = differences
             .iter()
-            .any(|other| other.object == one.object && other.first.plain.contains("BEGIN CERTIFICATE"));
+            .any(|other| other.object == current.object && other.first.plain.contains("BEGIN CERTIFICATE"));
         let masked =
-            if one.is_checksum() { CHECKSUM.into() } else { found.replace(one, &whole, is_beside_certificate) };
-        let Some(object) = first.get_mut(one.object) else { continue };
-        if let Some(node) = node_at(&mut object.node, &one.pointer) {
-            node.data = Data::Text(one.first.encode(masked));
+            if current.is_checksum() { CHECKSUM.into() } else { found.replace(current, &whole, is_beside_certificate) };
+        let Some(object) = first.get_mut(current.object) else { continue };
+        if let Some(node) = node_at(&mut object.node, &current.pointer) {
+            node.data = Data::Text(current.first.encode(masked));
         }
         hooks::set(&mut object.node, &["metadata", "annotations"], GENERATED, TEMPLATE);
-        if !one.is_checksum() {
+        if !current.is_checksum() {
             let expiry = if is_beside_certificate { "; certificates are not renewed, see docs/helm.md" } else { "" };
             let message =
                 format!("{} has generated values, which each cluster gets once and keeps{expiry}", object.words());
-            notes.insert(one.object, object.defect([], message).as_note());
+            notes.insert(current.object, object.defect([], message).as_note());
         }
     }
     values.0.extend(found.0.into_iter().map(|(first, _)| first));
@@ -65,11 +62,11 @@ fn compare(first: &mut [Placed], second: &[Placed]) -> Result<Vec<Difference>, D
         return Err(last.defect([], format!("the number of objects differs between two renderings; {next_step}")));
     }
     let mut differences = Vec::new();
-    for (object, (one, other)) in first.iter_mut().zip(second).enumerate() {
-        if hooks::is_left_out(&one.node) {
+    for (object, (current, other)) in first.iter_mut().zip(second).enumerate() {
+        if hooks::is_left_out(&current.node) {
             continue;
         }
-        let (ours, theirs) = (one.node.to_json(), other.node.to_json());
+        let (ours, theirs) = (current.node.to_json(), other.node.to_json());
         let mut pointers = Vec::new();
         differing(String::new(), &ours, &theirs, &mut pointers);
         for pointer in pointers {
@@ -78,7 +75,7 @@ fn compare(first: &mut [Placed], second: &[Placed]) -> Result<Vec<Difference>, D
             let is_identity = matches!(&*pointer, "/apiVersion" | "/kind" | "/metadata/name" | "/metadata/namespace");
             match texts {
                 Some((a, b)) if pointer == "/metadata/name" && Hook::of(&ours).is_some() => {
-                    hooks::set(&mut one.node, &["metadata"], "name", &stable_name(a, b));
+                    hooks::set(&mut current.node, &["metadata"], "name", &stable_name(a, b));
                 }
                 Some((a, b)) if !is_identity && differences.len() < DIFFERENCES_MAX => {
                     let read = |text| Text::read(ours["kind"].as_str().unwrap_or_default(), &pointer, text);
@@ -86,8 +83,8 @@ fn compare(first: &mut [Placed], second: &[Placed]) -> Result<Vec<Difference>, D
                 }
                 None if !is_identity && Wishes::read_live(&ours).create_only => {}
                 _ => {
-                    let message = format!("{}: {pointer} differs between two renderings; {next_step}", one.words());
-                    return Err(one.defect([], message));
+                    let message = format!("{}: {pointer} differs between two renderings; {next_step}", current.words());
+                    return Err(current.defect([], message));
                 }
             }
         }
@@ -175,8 +172,8 @@ fn is_value(token: &str) -> bool {
 }
 
 /// The alphabets of base64, UUIDs and bcrypt hashes.
-fn is_word(letter: char) -> bool {
-    letter.is_ascii_alphanumeric() || "+/_-.$".contains(letter)
+fn is_word(character: char) -> bool {
+    character.is_ascii_alphanumeric() || "+/_-.$".contains(character)
 }
 
 /// Splits text into known values, PEM blocks, words and single other characters.
@@ -189,7 +186,7 @@ fn tokens<'a>(mut text: &'a str, known: &[&str]) -> Vec<&'a str> {
     let mut tokens = Vec::new();
     while let Some(first) = text.chars().next() {
         let length = known_at(text).or_else(|| pem_at(text)).unwrap_or_else(|| {
-            let ends = |(at, letter): &(usize, char)| !is_word(*letter) || known_at(&text[*at..]).is_some();
+            let ends = |(at, character): &(usize, char)| !is_word(*character) || known_at(&text[*at..]).is_some();
             text.char_indices().find(ends).map_or(text.len(), |(at, _)| at).max(first.len_utf8())
         });
         let (token, rest) = text.split_at(length);

@@ -1,8 +1,11 @@
-//! Values that a chart generates: passwords, keys, certificates and timestamps.
+//! Handles values that a chart generates: passwords, keys, certificates and timestamps.
 //!
-//! A chart is rendered twice, and [`mask`] replaces what differs with numbered placeholders. The result is a *template*: it is the
-//! same for every run, so `lint` and `plan` use it, and it is never assigned. [`instantiate`] fills a template for one cluster, with
-//! the values of that cluster's previous variant. Helm runs again only for values that the cluster does not have yet.
+//! A chart is rendered twice, and [`mask`] replaces the differences with numbered placeholders. The result is a
+//! *template*. It is the same for every run, so `lint` and `plan` use it. [`instantiate`] fills a template for one
+//! cluster with the values of that cluster's previous variant. Helm runs again only for values that the cluster does
+//! not have yet.
+//!
+//! **Invariant:** a template is never assigned; each cluster gets a filled copy.
 
 mod fill;
 mod mask;
@@ -47,7 +50,7 @@ impl Text {
         Self { is_base64: decoded.is_some(), plain: decoded.unwrap_or_else(|| stored.to_owned()) }
     }
 
-    /// Other text in the same encoding.
+    /// Encodes `plain` in the same way as this field.
     fn encode(&self, plain: String) -> String {
         if self.is_base64 { STANDARD.encode(plain) } else { plain }
     }

@@ -1,4 +1,4 @@
-//! Masking and filling, with a function in place of the chart.
+//! Tests masking and filling, with a function in place of the chart.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use hub_core::desired::RenderInput;
@@ -46,7 +46,7 @@ fn database(host: &str) -> impl Fn(&str) -> Vec<Json> {
 }
 
 #[test]
-fn a_password_is_kept_while_the_text_around_it_changes() {
+fn keeps_password_when_surrounding_text_changes() {
     for password in ["firstPass1", "a b:c@\"d'e/é"] {
         let (first, _) = release(database("one"), password, &[]);
         assert_eq!(release(database("one"), "secondPass", &first), (first.clone(), false));
@@ -60,7 +60,7 @@ fn a_password_is_kept_while_the_text_around_it_changes() {
 }
 
 #[test]
-fn the_stored_annotations_keep_their_format() {
+fn stored_annotations_keep_their_format() {
     let annotations = &release(database("one"), "firstPass1", &[]).0[0].manifest()["metadata"]["annotations"];
     assert_eq!(annotations[KEEP_DATA], "password");
     assert_eq!(
@@ -70,7 +70,7 @@ fn the_stored_annotations_keep_their_format() {
 }
 
 #[test]
-fn a_new_copy_gets_the_kept_value_and_a_new_value_is_generated() {
+fn new_copy_reuses_value_and_new_value_is_generated() {
     let (first, _) = release(|random| vec![secret("a", json!({"password": random}))], "firstPass1", &[]);
     let more = |random: &str| {
         let token: String = random.chars().rev().collect();
@@ -99,7 +99,7 @@ fn certificates_are_kept_or_replaced_together() {
 }
 
 #[test]
-fn a_random_name_is_a_defect_except_on_a_hook() {
+fn rejects_random_name_except_on_hooks() {
     let named = |name: &str, annotations: &Json| {
         placed(&[json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "annotations": annotations}})])
     };

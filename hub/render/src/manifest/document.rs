@@ -1,4 +1,4 @@
-//! Documents of files, each with the place where it stands; `List` kinds flattened.
+//! Parses files into manifests with their locations, flattening `List` kinds.
 
 use hub_core::source::catalog::Defect;
 use hub_core::source::yaml::{self, Data, Key, Node};
@@ -6,19 +6,18 @@ use proto_model::object::identity;
 
 use crate::manifest::hooks;
 
-/// One manifest, and where it stands.
+/// A manifest and its location.
 #[derive(Clone, Debug)]
 pub struct Placed {
-    /// The file, relative to the source's path.
+    /// Relative to the source's path.
     pub file: String,
-    /// Line of its first node, from 1.
+    /// The first line, starting at 1; 0 for the output of Helm or Kustomize.
     pub line: u32,
-    /// What it says.
     pub node: Node,
 }
 
 impl Placed {
-    /// A defect at a path of its fields, or at its beginning.
+    /// A defect located at the field `path`, or at the manifest if it has no such field.
     #[must_use]
     pub fn defect<'a>(&self, path: impl IntoIterator<Item = &'a str>, message: impl Into<String>) -> Defect {
         Defect {
@@ -30,30 +29,30 @@ impl Placed {
         }
     }
 
-    /// What the manifest is, for messages: kind and name.
+    /// The kind and name, for messages.
     #[must_use]
     pub fn words(&self) -> String {
         let text = |path: &[&str]| {
             let text = self.node.at(path.iter().copied()).and_then(Node::text).unwrap_or("?");
-            // They go to terminals.
+            // Messages are printed to terminals.
             text.replace(char::is_control, "?")
         };
         format!("{} {}", text(&["kind"]), text(&["metadata", "name"]))
     }
 }
 
-/// Reads the manifests of one file; empty documents are passed over.
-///
-/// # Errors
-/// Everything in the file that is no manifest.
+/// Parses the manifests of one file, skipping empty documents. Any other document that is not a manifest is a defect.
 pub fn read(file: &str, bytes: &[u8]) -> Result<Vec<Placed>, Vec<Defect>> {
     let defect =
         |line, message: String| vec![Defect { file: file.to_owned(), line, message, bundle: None, note: false }];
     if bytes.starts_with(b"version https://git-lfs.github.com/") {
-        return Err(defect(1, "is a pointer of Git LFS, which is not read; exclude it".into()));
+        return Err(defect(
+            1,
+            "the file is a Git LFS pointer, which Drover does not resolve; add it to the bundle's exclude".into(),
+        ));
     }
     let documents = yaml::read(bytes).map_err(|error| {
-        let message = format!("{}; if it is no manifest, {}", error.message, exclude(file));
+        let message = format!("{}; if the file is not a manifest, {}", error.message, exclude(file));
         defect(error.line, message)
     })?;
     place(file, documents)
@@ -61,14 +60,14 @@ pub fn read(file: &str, bytes: &[u8]) -> Result<Vec<Placed>, Vec<Defect>> {
 
 /// The manifests of parsed documents.
 pub(crate) fn place(file: &str, documents: Vec<yaml::Document>) -> Result<Vec<Placed>, Vec<Defect>> {
-    let (mut placed, mut defects) = (Vec::new(), Vec::new());
+    let (mut manifests, mut defects) = (Vec::new(), Vec::new());
     for document in documents {
         if !document.root.is_null() {
-            let one = Placed { file: file.to_owned(), line: document.line, node: document.root };
-            flatten(one, &mut placed, &mut defects);
+            let manifest = Placed { file: file.to_owned(), line: document.line, node: document.root };
+            flatten(manifest, &mut manifests, &mut defects);
         }
     }
-    if defects.is_empty() { Ok(placed) } else { Err(defects) }
+    if defects.is_empty() { Ok(manifests) } else { Err(defects) }
 }
 
 fn exclude(file: &str) -> String {
@@ -76,27 +75,30 @@ fn exclude(file: &str) -> String {
     format!("add \"**/{name}\" to the bundle's exclude")
 }
 
-fn flatten(mut one: Placed, placed: &mut Vec<Placed>, defects: &mut Vec<Defect>) {
-    let text = |field| one.node.get(field).and_then(Node::text).unwrap_or_default();
+fn flatten(mut manifest: Placed, manifests: &mut Vec<Placed>, defects: &mut Vec<Defect>) {
+    let text = |field| manifest.node.get(field).and_then(Node::text).unwrap_or_default();
     let (kind, version) = (text("kind"), text("apiVersion"));
-    // kubectl takes a List that says no more than that.
-    let bare = kind == "List" && version.is_empty() && one.node.get("items").is_some();
+    // kubectl accepts a `List` without an apiVersion.
+    let bare = kind == "List" && version.is_empty() && manifest.node.get("items").is_some();
     if kind.is_empty() || version.is_empty() && !bare {
         let missing = match (version, kind) {
             ("", "") => "apiVersion and kind",
             ("", _) => "apiVersion",
             _ => "kind",
         };
-        let message = format!("has no {missing}, so it is no manifest; correct it, or {}", exclude(&one.file));
-        defects.push(one.defect([], message));
+        let message = format!(
+            "the document has no {missing}, so it is not a manifest; correct it, or {}",
+            exclude(&manifest.file)
+        );
+        defects.push(manifest.defect([], message));
         return;
     }
-    if let Some(message) = other_tools(version, &one.file) {
-        defects.push(one.defect(["apiVersion"], message));
+    if let Some(message) = other_tools(version, &manifest.file) {
+        defects.push(manifest.defect(["apiVersion"], message));
         return;
     }
     if let Some(item_kind) = kind.strip_suffix("List")
-        && let Some(items) = list_items(&one.node)
+        && let Some(items) = list_items(&manifest.node)
     {
         for item in items {
             let mut node = item.clone();
@@ -104,40 +106,38 @@ fn flatten(mut one: Placed, placed: &mut Vec<Placed>, defects: &mut Vec<Defect>)
                 inherit(&mut node, "kind", item_kind);
                 inherit(&mut node, "apiVersion", version);
             }
-            flatten(Placed { file: one.file.clone(), line: item.line, node }, placed, defects);
+            flatten(Placed { file: manifest.file.clone(), line: item.line, node }, manifests, defects);
         }
         return;
     }
-    hooks::name(&mut one.node);
-    if let Some(defect) = unnamed(&one) {
+    hooks::name(&mut manifest.node);
+    if let Some(defect) = unnamed(&manifest) {
         defects.push(defect);
         return;
     }
-    match identity(&one.node.to_json()) {
-        Ok(_) => placed.push(one),
+    match identity(&manifest.node.to_json()) {
+        Ok(_) => manifests.push(manifest),
         Err(bad) => {
-            let message = format!("{} {bad}", one.words());
-            defects.push(one.defect(["metadata"], message));
+            let message = format!("{} {bad}", manifest.words());
+            defects.push(manifest.defect(["metadata"], message));
         }
     }
 }
 
-/// What keeps a manifest from having a name of its own. Exported objects have both a name and the
-/// beginning that it was made from.
-fn unnamed(one: &Placed) -> Option<Defect> {
-    let field = |name| one.node.at(["metadata", name]).filter(|node| !node.is_null());
+/// Checks that a manifest has a fixed name. An exported object has both `name` and `generateName`, which is fine.
+fn unnamed(manifest: &Placed) -> Option<Defect> {
+    let field = |name| manifest.node.at(["metadata", name]).filter(|node| !node.is_null());
     if field("generateName").is_some() && field("name").is_none() {
-        let message = "generateName would make another object at each apply; give it a name";
-        return Some(one.defect(["metadata", "generateName"], message));
+        let message = "generateName would create a new object on every apply; set metadata.name";
+        return Some(manifest.defect(["metadata", "generateName"], message));
     }
     ["name", "namespace"].into_iter().find(|name| field(name).is_some_and(|node| node.text().is_none())).map(|name| {
-        let message = format!("{}: metadata.{name} is no text; quote it", one.words());
-        one.defect(["metadata", name], message)
+        let message = format!("{}: metadata.{name} must be a string; quote it", manifest.words());
+        manifest.defect(["metadata", name], message)
     })
 }
 
-/// The entries of a list. Templates leave lists behind that have `items:` and nothing below, which
-/// kubectl takes for an empty one.
+/// The items of a list. Templates can produce `items: null`, which kubectl treats as empty.
 fn list_items(list: &Node) -> Option<&[Node]> {
     match &list.get("items")?.data {
         Data::List(items) => Some(items),
@@ -146,20 +146,20 @@ fn list_items(list: &Node) -> Option<&[Node]> {
     }
 }
 
-/// What belongs to a tool rather than to a cluster.
+/// The error for a document that configures Drover or Kustomize and is not meant for a cluster.
 fn other_tools(version: &str, file: &str) -> Option<String> {
     match version.split_once('/').map_or("", |(group, _)| group) {
-        "drover.dev" => Some(
-            "is a declaration of Drover, which is read from drover.yaml and *.drover.yaml alone; \
-             rename the file"
-                .into(),
-        ),
-        "kustomize.config.k8s.io" => Some(format!("belongs to Kustomize; {}", exclude(file))),
+        "drover.dev" => {
+            Some("this Drover declaration is in a manifest file; move it to drover.yaml or NAME.drover.yaml".into())
+        }
+        "kustomize.config.k8s.io" => {
+            Some(format!("the document is Kustomize configuration, not a manifest; {}", exclude(file)))
+        }
         _ => None,
     }
 }
 
-/// Entries of a typed list, such as ConfigMapList, may leave out what the list says.
+/// Items of a typed list, such as ConfigMapList, may omit their kind and apiVersion.
 fn inherit(node: &mut Node, field: &str, value: &str) {
     let line = node.line;
     if let Data::Map(entries) = &mut node.data

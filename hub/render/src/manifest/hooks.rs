@@ -17,23 +17,23 @@ use crate::manifest::document::Placed;
 
 /// Annotation that orders objects inside a bundle.
 pub(crate) const ORDER: &str = "drover.dev/order";
-/// What Argo CD calls the same.
+/// Argo CD's equivalent of [`ORDER`].
 pub(crate) const SYNC_WAVE: &str = "argocd.argoproj.io/sync-wave";
 
 const HELM_DELETE: &str = "helm.sh/hook-delete-policy";
 const HELM_POLICIES: [&str; 3] = ["before-hook-creation", "hook-succeeded", "hook-failed"];
 const ARGO_DELETE: &str = "argocd.argoproj.io/hook-delete-policy";
 
-/// Digits of a digest in a name that was made up.
+/// The number of digest digits in a generated hook name.
 const NAME_DIGITS: usize = 8;
 
-/// What is left of a rendering, and what is to be said of the rest.
+/// The objects to apply, and notes on those that were left out.
 pub(crate) struct Mapped {
     pub(crate) placed: Vec<Placed>,
     pub(crate) notes: Vec<Defect>,
 }
 
-/// When something is applied.
+/// When a hook runs, relative to the other objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Pre,
@@ -41,56 +41,56 @@ enum Phase {
     Post,
 }
 
-/// What becomes of an object.
+/// How an object's hook annotations are translated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Fate {
-    /// No hook.
+    /// Not a hook.
     Plain,
-    /// At this stage, and when it goes again: [`HOOK_DELETE`], empty for never.
+    /// The phase, the weight and the [`HOOK_DELETE`] policy, which is empty to keep the hook.
     Hook(Phase, i32, String),
     /// Runs only when the bundle is removed.
     OnDelete,
-    /// Not applied; the reason.
+    /// Not applied, with the reason.
     LeftOut(String),
-    /// It cannot be understood; the annotation, and what is wrong.
+    /// The name of an invalid annotation, and the problem.
     Wrong(&'static str, String),
 }
 
-/// Maps every hook of a rendering.
+/// Translates the hooks of a rendering into Drover's annotations.
 pub(crate) fn map(placed: Vec<Placed>, defects: &mut Vec<Defect>) -> Mapped {
     let (mut kept, mut on_delete, mut notes) = (Vec::new(), Vec::new(), Vec::new());
-    for one in placed {
-        let fate = fate(&one.node);
-        match fate {
-            Fate::OnDelete => on_delete.push(one),
-            Fate::Plain => kept.push((one, None)),
-            Fate::Hook(phase, order, goes) => {
-                note_unknown_policy(&one, &mut notes);
-                kept.push((one, Some((phase, order, goes))));
+    for object in placed {
+        let mapping = fate(&object.node);
+        match mapping {
+            Fate::OnDelete => on_delete.push(object),
+            Fate::Plain => kept.push((object, None)),
+            Fate::Hook(phase, order, policy) => {
+                note_unknown_policy(&object, &mut notes);
+                kept.push((object, Some((phase, order, policy))));
             }
             Fate::LeftOut(why) => {
-                let message = format!("{} is left out: {why}", one.words());
-                notes.push(one.defect(["metadata", "annotations"], message).as_note());
+                let message = format!("{} is left out: {why}", object.words());
+                notes.push(object.defect(["metadata", "annotations"], message).as_note());
             }
             Fate::Wrong(annotation, why) => {
-                let message = format!("{}: annotation {annotation} {why}", one.words());
-                defects.push(one.defect(["metadata", "annotations", annotation], message));
+                let message = format!("{}: annotation {annotation} {why}", object.words());
+                defects.push(object.defect(["metadata", "annotations", annotation], message));
             }
         }
     }
     let has_hooks = kept.iter().any(|(_, hook)| hook.is_some());
     let content = has_hooks.then(|| {
-        let all: Json = kept.iter().map(|(one, _)| counted(one)).collect();
+        let all: Json = kept.iter().map(|(object, _)| counted(object)).collect();
         Digest::of_json(&all).short()
     });
-    let placed = kept.into_iter().map(|(mut one, hook)| {
-        if let (Some((phase, order, goes)), Some(content)) = (hook, &content) {
-            carry_out(&mut one.node, phase, order, content);
-            if !goes.is_empty() {
-                set(&mut one.node, &["metadata", "annotations"], HOOK_DELETE, &goes);
+    let placed = kept.into_iter().map(|(mut object, hook)| {
+        if let (Some((phase, order, policy)), Some(content)) = (hook, &content) {
+            carry_out(&mut object.node, phase, order, content);
+            if !policy.is_empty() {
+                set(&mut object.node, &["metadata", "annotations"], HOOK_DELETE, &policy);
             }
         }
-        one
+        object
     });
     let mut placed: Vec<Placed> = placed.collect();
     for hook in on_delete {
@@ -112,22 +112,22 @@ pub(crate) fn is_left_out(node: &Node) -> bool {
     matches!(fate(node), Fate::LeftOut(_))
 }
 
-/// What of an object counts as content that hooks run for: of one that is made once and never changed, which it is.
+/// An object's contribution to the digest that reruns hooks. A create-only object contributes only its identity.
 fn counted(one: &Placed) -> Json {
     let object = one.node.to_json();
     match identity(&object) {
-        Ok(identity) if Wishes::read(&object).is_ok_and(|wishes| wishes.create_only) => identity.to_string().into(),
+        Ok(identity) if Wishes::read(&object).is_ok_and(|policy| policy.create_only) => identity.to_string().into(),
         _ => object,
     }
 }
 
-/// Gives a hook with `generateName`, which is how Argo CD makes each run another one, a name of its
-/// own: what makes it run again here is the content that its Job carries.
+/// Replaces a hook's `generateName` with a stable name. Argo CD uses `generateName` to create a new object per run; in
+/// Drover, the content digest in the Job triggers the new run.
 pub(crate) fn name(node: &mut Node) {
     let is_hook = [HOOK, ARGO_HOOK, HELM_HOOK].iter().any(|annotation| text(node, annotation).is_some());
     let named = |field: &str| node.at(["metadata", field]).and_then(Node::text);
-    let Some(beginning) = named("generateName").filter(|_| is_hook && named("name").is_none()) else { return };
-    let name = format!("{beginning}{}", &Digest::of_json(&node.to_json()).to_string()[..NAME_DIGITS]);
+    let Some(prefix) = named("generateName").filter(|_| is_hook && named("name").is_none()) else { return };
+    let name = format!("{prefix}{}", &Digest::of_json(&node.to_json()).to_string()[..NAME_DIGITS]);
     set(node, &["metadata"], "name", &name);
     if let Some(metadata) = map_at(node, &["metadata"]) {
         metadata.retain(|(key, _)| key.text != "generateName");
@@ -135,55 +135,60 @@ pub(crate) fn name(node: &mut Node) {
 }
 
 /// Helm ignores an unknown policy, and users cannot edit a chart that they take by version.
-fn note_unknown_policy(one: &Placed, notes: &mut Vec<Defect>) {
-    let policies = text(&one.node, HELM_DELETE).unwrap_or_default().split(',').map(str::trim);
+fn note_unknown_policy(object: &Placed, notes: &mut Vec<Defect>) {
+    let policies = text(&object.node, HELM_DELETE).unwrap_or_default().split(',').map(str::trim);
     for policy in policies.filter(|policy| !policy.is_empty() && !HELM_POLICIES.contains(policy)) {
-        let message = format!("{}: unknown {HELM_DELETE} {policy:?} is ignored, as in Helm", one.words());
-        notes.push(one.defect(["metadata", "annotations", HELM_DELETE], message).as_note());
+        let message = format!("{}: unknown {HELM_DELETE} {policy:?} is ignored, as in Helm", object.words());
+        notes.push(object.defect(["metadata", "annotations", HELM_DELETE], message).as_note());
     }
 }
 
 fn fate(node: &Node) -> Fate {
     // As in Argo CD, its own hooks win over Helm's.
-    let fate = if let Some(hook) = text(node, HOOK) {
+    let mapping = if let Some(hook) = text(node, HOOK) {
         own(node, hook)
     } else if let Some(hook) = text(node, ARGO_HOOK) {
         argo(node, hook)
     } else {
         text(node, HELM_HOOK).map_or(Fate::Plain, |hook| helm(node, hook))
     };
-    match fate {
-        Fate::Hook(phase, number, _) => goes(node).map_or_else(|wrong| wrong, |goes| Fate::Hook(phase, number, goes)),
+    match mapping {
+        Fate::Hook(phase, number, _) => {
+            goes(node).map_or_else(|invalid| invalid, |policy| Fate::Hook(phase, number, policy))
+        }
         Fate::Plain if text(node, HOOK_DELETE).is_some() => {
-            Fate::Wrong(HOOK_DELETE, format!("is for hooks, and this is none; give it {HOOK}, or leave it out"))
+            Fate::Wrong(HOOK_DELETE, format!("applies only to hooks; add {HOOK}, or remove the annotation"))
         }
         other => other,
     }
 }
 
-/// When a hook goes again once it has run, in Drover's words. As in Argo CD, Helm's policy counts for its hooks, too;
-/// one that goes before the next is made is nothing to say: that is how it is here.
+/// A hook's delete policy as a value of [`HOOK_DELETE`]. As in Argo CD, Helm's annotation also applies to Argo CD
+/// hooks. `before-hook-creation` needs no value, because Drover always does that.
 fn goes(node: &Node) -> Result<String, Fate> {
     if let Some(own) = text(node, HOOK_DELETE) {
         return Ok(own.to_owned());
     }
-    let words = [(HELM_DELETE, HELM_POLICIES), (ARGO_DELETE, ["BeforeHookCreation", "HookSucceeded", "HookFailed"])];
-    let mut goes = [false; 3];
-    for (annotation, known) in words {
+    let values = [(HELM_DELETE, HELM_POLICIES), (ARGO_DELETE, ["BeforeHookCreation", "HookSucceeded", "HookFailed"])];
+    let mut policy = [false; 3];
+    for (annotation, known) in values {
         let value = text(node, annotation).unwrap_or_default();
-        for word in value.split(',').map(str::trim).filter(|word| !word.is_empty()) {
-            let Some(at) = known.iter().position(|one| *one == word) else {
+        for entry in value.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
+            let Some(at) = known.iter().position(|object| *object == entry) else {
                 if annotation == HELM_DELETE {
                     continue;
                 }
-                return Err(Fate::Wrong(annotation, format!("has {word:?}, which is none of {}", known.join(", "))));
+                return Err(Fate::Wrong(
+                    annotation,
+                    format!("has unknown value {entry:?}; expected one of {}", known.join(", ")),
+                ));
             };
-            goes[at] = true;
+            policy[at] = true;
         }
     }
-    let [_, succeeded, failed] = goes;
-    let words = [(succeeded, "succeeded"), (failed, "failed")].into_iter().filter(|(goes, _)| *goes);
-    Ok(words.map(|(_, word)| word).collect::<Vec<_>>().join(","))
+    let [_, succeeded, failed] = policy;
+    let values = [(succeeded, "succeeded"), (failed, "failed")].into_iter().filter(|(policy, _)| *policy);
+    Ok(values.map(|(_, entry)| entry).collect::<Vec<_>>().join(","))
 }
 
 fn own(node: &Node, hook: &str) -> Fate {
@@ -196,12 +201,12 @@ fn own(node: &Node, hook: &str) -> Fate {
 }
 
 fn argo(node: &Node, hook: &str) -> Fate {
-    let words: Vec<&str> = hook.split(',').map(str::trim).collect();
+    let values: Vec<&str> = hook.split(',').map(str::trim).collect();
     let known = ["PreSync", "Sync", "PostSync", "Skip", "SyncFail", "PreDelete", "PostDelete"];
-    if let Some(word) = words.iter().find(|word| !known.contains(word)) {
-        return Fate::Wrong(ARGO_HOOK, format!("has {word:?}, which is none of {}", known.join(", ")));
+    if let Some(entry) = values.iter().find(|entry| !known.contains(entry)) {
+        return Fate::Wrong(ARGO_HOOK, format!("has unknown value {entry:?}; expected one of {}", known.join(", ")));
     }
-    let has = |word| words.contains(&word);
+    let has = |entry| values.contains(&entry);
     let phase = if has("PreSync") {
         Phase::Pre
     } else if has("Sync") {
@@ -211,7 +216,7 @@ fn argo(node: &Node, hook: &str) -> Fate {
     } else if Hook::Argo(hook).runs_on_delete() {
         return Fate::OnDelete;
     } else {
-        return Fate::LeftOut(format!("{ARGO_HOOK}: {hook} has no counterpart here"));
+        return Fate::LeftOut(format!("{ARGO_HOOK}: {hook} is not supported by Drover"));
     };
     staged(phase, number(node, SYNC_WAVE))
 }
@@ -219,7 +224,7 @@ fn argo(node: &Node, hook: &str) -> Fate {
 /// Like Helm, this skips an object with an unknown event and reads an invalid weight as 0.
 fn helm(node: &Node, hook: &str) -> Fate {
     let lower = hook.to_ascii_lowercase();
-    let words: Vec<&str> = lower.split(',').map(str::trim).collect();
+    let values: Vec<&str> = lower.split(',').map(str::trim).collect();
     let known = [
         "pre-install",
         "post-install",
@@ -234,17 +239,17 @@ fn helm(node: &Node, hook: &str) -> Fate {
         "test-failure",
         "crd-install",
     ];
-    if let Some(word) = words.iter().find(|word| !known.contains(word)) {
-        return Fate::LeftOut(format!("{HELM_HOOK} has {word:?}, which is none of {}", known.join(", ")));
+    if let Some(entry) = values.iter().find(|entry| !known.contains(entry)) {
+        return Fate::LeftOut(format!("{HELM_HOOK} has unknown value {entry:?}; expected one of {}", known.join(", ")));
     }
     let phase = if let Some(phase) = Hook::Helm(hook).derived_phase() {
         if phase == "pre" { Phase::Pre } else { Phase::Post }
     } else if Hook::Helm(hook).runs_on_delete() {
         return Fate::OnDelete;
-    } else if words.iter().any(|word| word.starts_with("test")) {
+    } else if values.iter().any(|entry| entry.starts_with("test")) {
         return Fate::LeftOut(format!("it is a test of the chart ({HELM_HOOK}: {hook})"));
     } else {
-        return Fate::LeftOut(format!("{HELM_HOOK}: {hook} has no counterpart here"));
+        return Fate::LeftOut(format!("{HELM_HOOK}: {hook} is not supported by Drover"));
     };
     staged(phase, number(node, HELM_WEIGHT).or(Ok(0)))
 }
@@ -252,16 +257,17 @@ fn helm(node: &Node, hook: &str) -> Fate {
 fn staged(phase: Phase, number: Result<i32, Fate>) -> Fate {
     match number {
         Ok(number) => Fate::Hook(phase, number, String::new()),
-        Err(wrong) => wrong,
+        Err(invalid) => invalid,
     }
 }
 
 fn number(node: &Node, annotation: &'static str) -> Result<i32, Fate> {
     let Some(text) = text(node, annotation) else { return Ok(0) };
-    text.trim().parse().map_err(|_| Fate::Wrong(annotation, "must be a whole number in quotes".into()))
+    text.trim().parse().map_err(|_| Fate::Wrong(annotation, "must be a quoted integer".into()))
 }
 
-/// The order of a hook: far before or after everything else, and never among it; its weight moves it within.
+/// A hook's apply order. Pre and post hooks are offset far from all other objects, and the weight orders them among
+/// themselves.
 fn order(phase: Phase, number: i32) -> i32 {
     match phase {
         Phase::Pre => number.clamp(1 - HOOK_DISTANCE, HOOK_DISTANCE - 1) - HOOK_DISTANCE,
@@ -287,7 +293,7 @@ fn text<'a>(node: &'a Node, annotation: &str) -> Option<&'a str> {
     node.at(["metadata", "annotations", annotation]).and_then(Node::text)
 }
 
-/// Sets a text below a path of maps, which are made where they are missing.
+/// Sets a string field in the map at `path`, creating missing maps.
 pub(crate) fn set(node: &mut Node, path: &[&str], name: &str, value: &str) {
     let line = node.line;
     if let Some(entries) = map_at(node, path) {
@@ -296,7 +302,7 @@ pub(crate) fn set(node: &mut Node, path: &[&str], name: &str, value: &str) {
     }
 }
 
-/// The map at a path; `None` where something else stands in its way.
+/// The map at `path`, created if missing; `None` if another type is in the way.
 fn map_at<'a>(mut node: &'a mut Node, path: &[&str]) -> Option<&'a mut Vec<(Key, Node)>> {
     for step in path {
         let line = node.line;

@@ -1,5 +1,5 @@
-//! Lists of built-in kinds of which the API server takes each key once: server-side apply refuses
-//! a second entry with the same key, so it is found before anything is sent.
+//! Finds duplicate keys in the associative lists of built-in kinds. Server-side apply rejects them, so they are
+//! reported before anything is sent.
 //!
 //! The tables come from the OpenAPI document of Kubernetes 1.36 (`x-kubernetes-list-map-keys`).
 
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use hub_core::source::yaml::{Data, Node};
 use proto_model::GroupKind;
 
-/// Where a pod spec lies in the kinds that have one.
+/// The path of the pod spec in each kind that has one.
 const POD_SPECS: &[(&str, &str, &str)] = &[
     ("", "Pod", "spec"),
     ("", "PodTemplate", "template.spec"),
@@ -73,19 +73,16 @@ const LISTS: &[(&str, &str, &str, &[&str])] = &[
     ("storage.k8s.io", "CSINode", "spec.drivers", &["name"]),
 ];
 
-/// One entry of a list that has a key of another one.
+/// A list entry with the same key as an earlier one.
 pub(crate) struct Twice {
-    /// Path of the list, for people.
+    /// The path of the list, for messages.
     pub(crate) list: String,
-    /// The key, for people.
     pub(crate) key: String,
-    /// Line of the entry.
     pub(crate) line: u32,
-    /// Line of the first entry with that key.
+    /// The line of the earlier entry.
     pub(crate) first: u32,
 }
 
-/// Entries of a manifest's lists with a key that was there before.
 pub(crate) fn duplicates(kind: &GroupKind, manifest: &Node) -> Vec<Twice> {
     let mut found = Vec::new();
     for (group, name, prefix) in POD_SPECS {
@@ -179,10 +176,10 @@ fn items(node: &Node) -> &[Node] {
     }
 }
 
-/// The key of a list's entry in words; a protocol that is left out is TCP. An entry without its
-/// key is for the API server to refuse.
+/// Describes the key of a list entry. The protocol defaults to TCP. An entry without its key is left for the API server
+/// to reject.
 fn key_of(item: &Node, keys: &[&str]) -> Option<String> {
-    let words = keys.iter().map(|key| {
+    let parts = keys.iter().map(|key| {
         let value = match item.get(key).map(|node| &node.data) {
             Some(Data::Text(text)) => text.clone(),
             Some(Data::Number(number, _)) => number.to_string(),
@@ -191,5 +188,5 @@ fn key_of(item: &Node, keys: &[&str]) -> Option<String> {
         };
         Some(format!("{key} {value}"))
     });
-    Some(words.collect::<Option<Vec<_>>>()?.join(", "))
+    Some(parts.collect::<Option<Vec<_>>>()?.join(", "))
 }

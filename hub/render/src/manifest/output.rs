@@ -1,4 +1,4 @@
-//! What a program printed, as manifests: each with the file it comes from, as far as that is known.
+//! Parses the output of Helm and Kustomize into manifests, each attributed to a source file where possible.
 
 use hub_core::source::catalog::Defect;
 use hub_core::source::yaml::{self, Data, Node};
@@ -7,36 +7,35 @@ use crate::engine::manifests::at_file;
 use crate::manifest::document::{self, Placed};
 use crate::manifest::list_keys;
 
-/// Reads a stream of documents that a program printed; `file_of` names the file that the document
-/// at a line of the stream comes from.
-pub(crate) fn read(program: &str, printed: &[u8], file_of: impl Fn(u32) -> String) -> Result<Vec<Placed>, Vec<Defect>> {
-    locate(program, document::read("", printed), file_of)
+/// Parses a program's output. `file_of` maps a line of the output to the source file that produced it.
+pub(crate) fn read(program: &str, output: &[u8], file_of: impl Fn(u32) -> String) -> Result<Vec<Placed>, Vec<Defect>> {
+    locate(program, document::read("", output), file_of)
 }
 
 /// Reads Helm's output, in which the last of repeated keys and environment variables wins.
 pub(crate) fn read_chart(
-    printed: &[u8],
+    output: &[u8],
     file_of: impl Fn(u32) -> String,
     notes: &mut Vec<Defect>,
 ) -> Result<Vec<Placed>, Vec<Defect>> {
     let parsed =
-        yaml::read_lenient(printed).map_err(|error| vec![Defect { line: error.line, ..at_file("", error.message) }]);
+        yaml::read_lenient(output).map_err(|error| vec![Defect { line: error.line, ..at_file("", error.message) }]);
     let placed = parsed.and_then(|(documents, repeated)| {
         let mut placed = document::place("", documents)?;
-        let mut note = |one: &Placed, field: String| {
-            let message = format!("{}: the chart sets {field} more than once; the last value is used", one.words());
-            notes.push(at_file(&file_of(one.line), message).as_note());
+        let mut note = |object: &Placed, field: String| {
+            let message = format!("{}: the chart sets {field} more than once; the last value is used", object.words());
+            notes.push(at_file(&file_of(object.line), message).as_note());
         };
         for key in repeated.iter().take(proto_model::limits::DEFECTS_PER_BUNDLE_MAX) {
-            if let Some(one) = placed.iter().rfind(|one| one.line <= key.line)
-                && let Some(path) = path_to(&one.node, key)
+            if let Some(object) = placed.iter().rfind(|object| object.line <= key.line)
+                && let Some(path) = path_to(&object.node, key)
             {
-                note(one, path);
+                note(object, path);
             }
         }
-        for one in &mut placed {
-            for name in list_keys::dedup_env(&mut one.node) {
-                note(one, format!("environment variable {name}"));
+        for object in &mut placed {
+            for name in list_keys::dedup_env(&mut object.node) {
+                note(object, format!("environment variable {name}"));
             }
         }
         Ok(placed)
@@ -44,13 +43,13 @@ pub(crate) fn read_chart(
     locate("helm", placed, file_of)
 }
 
-fn path_to(node: &Node, wanted: &yaml::Key) -> Option<String> {
+fn path_to(node: &Node, target: &yaml::Key) -> Option<String> {
     match &node.data {
         Data::List(items) => {
-            items.iter().enumerate().find_map(|(at, item)| path_to(item, wanted).map(|rest| format!("/{at}{rest}")))
+            items.iter().enumerate().find_map(|(at, item)| path_to(item, target).map(|rest| format!("/{at}{rest}")))
         }
         Data::Map(entries) => entries.iter().find_map(|(key, value)| {
-            let rest = if key == wanted { String::new() } else { path_to(value, wanted)? };
+            let rest = if key == target { String::new() } else { path_to(value, target)? };
             Some(format!("/{}{rest}", key.text))
         }),
         _ => None,
@@ -67,25 +66,25 @@ fn locate(
     match read {
         Ok(placed) => Ok(placed
             .into_iter()
-            .map(|one| {
-                let (file, line) = renamed(one.line);
-                Placed { file, line, node: without_lines(one.node) }
+            .map(|object| {
+                let (file, line) = renamed(object.line);
+                Placed { file, line, node: without_lines(object.node) }
             })
             .collect()),
         Err(defects) => Err(defects
             .into_iter()
             .map(|defect| {
                 let (file, line) = renamed(defect.line);
-                // It speaks of a file to exclude, which there is none of.
+                // Drop the advice to exclude the file, which does not apply to rendered output.
                 let message = defect.message.split("; ").next().unwrap_or_default();
-                let message = format!("{program} rendered something that {message}");
+                let message = format!("invalid output from {program}: {message}");
                 Defect { file, line, message, ..defect }
             })
             .collect()),
     }
 }
 
-/// Lines of what was printed are no lines of a file that anybody has.
+/// Clears line numbers, which refer to the program's output and not to a source file.
 fn without_lines(node: Node) -> Node {
     let data = match node.data {
         Data::List(items) => Data::List(items.into_iter().map(without_lines).collect()),
@@ -103,7 +102,7 @@ fn without_lines(node: Node) -> Node {
     Node { line: 0, data }
 }
 
-/// A complaint for people: one line, without control characters, of a length that can be read.
+/// Formats a program's error as one truncated line without control characters.
 pub(crate) fn shown(text: &str) -> String {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     hub_core::source::catalog::shown(&text, proto_model::limits::RENDER_COMPLAINT_SHOWN_BYTES_MAX)
@@ -115,18 +114,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_of_the_stream_name_files() {
+    fn maps_output_lines_to_files() {
         let placed =
             read("helm", b"---\na: b\nkind: X\napiVersion: v1\nmetadata: {name: x}\n", |line| format!("f{line}"))
                 .unwrap();
         assert_eq!((placed[0].file.as_str(), placed[0].line), ("f2", 0));
         assert_eq!(placed[0].defect(["metadata"], "").line, 0);
         let defects = read("helm", b"---\na: [\n", |_| "f".into()).unwrap_err();
-        assert!(defects[0].message.starts_with("helm rendered something that "), "{defects:?}");
+        assert!(defects[0].message.starts_with("invalid output from helm: "), "{defects:?}");
     }
 
     #[test]
-    fn long_complaints_keep_both_ends() {
+    fn truncation_keeps_both_ends() {
         let text = format!("begin {} end", "x\u{1b} ".repeat(10_000));
         let shown = shown(&text);
         assert!(

@@ -1,5 +1,5 @@
-//! Objects that two bundles of this source would own in one cluster: there the second of them is held. It is a
-//! note, since which of them comes first is known in the cluster alone.
+//! Finds objects that two bundles of a source would both own in one cluster. The spoke holds whichever bundle comes
+//! second. This is only a note, because that order is known only in the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,30 +17,30 @@ impl Offline {
                 owners.entry(identity).or_default().push((full, clusters.clone()));
             }
         }
-        // One note for each two bundles, with the first of the objects.
-        let mut told: BTreeMap<(&str, &str), (&Identity, usize)> = BTreeMap::new();
+        // One note per pair of bundles, naming the first shared object.
+        let mut conflicts: BTreeMap<(&str, &str), (&Identity, usize)> = BTreeMap::new();
         for (identity, all) in &owners {
-            for (at, (one, clusters)) in all.iter().enumerate() {
-                for (other, others) in all.iter().skip(at + 1).filter(|(other, _)| other != one) {
+            for (at, (first, clusters)) in all.iter().enumerate() {
+                for (other, others) in all.iter().skip(at + 1).filter(|(other, _)| other != first) {
                     if !clusters.is_disjoint(others) {
-                        told.entry((*one, *other)).or_insert((identity, 0)).1 += 1;
+                        conflicts.entry((*first, *other)).or_insert((identity, 0)).1 += 1;
                     }
                 }
             }
         }
-        for ((one, other), (identity, count)) in told {
+        for ((first, other), (identity, count)) in conflicts {
             let Some(item) = self.catalog.bundles.get(other) else { continue };
             let objects = match count {
                 1 => format!("{identity} is"),
                 more => format!("{identity} and {} more are", more - 1),
             };
             let message =
-                format!("{objects} in bundle {one} too, for the same cluster, where only one of them can have it");
+                format!("{objects} also in bundle {first} for the same cluster; only one bundle can own an object");
             found.insert(item.defect("", &message).as_note());
         }
     }
 
-    /// The objects of each bundle, and where it has them.
+    /// Each bundle's object identities, with the clusters that get them.
     pub(super) fn owned(&self) -> Vec<(&str, Vec<Identity>, RoaringBitmap)> {
         let mut all = Vec::new();
         for (full, goal) in &self.goals.bundles {

@@ -17,10 +17,8 @@ use crate::engine::helm::version_of;
 use crate::engine::input::{Files, folder_digest, join};
 use crate::renderer::Renderer;
 
-/// The result of [`lock`].
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// All pins.
     pub lock: Lock,
     /// One line for each pin that was added, changed, restored or removed.
     pub changes: Vec<String>,
@@ -28,10 +26,8 @@ pub struct Outcome {
     pub is_partial: bool,
 }
 
-/// Pins the remote content of the source in a folder. With `update`, existing pins are resolved again.
-///
-/// # Errors
-/// A file cannot be read or written, or a fetch fails. Nothing is written until every fetch has succeeded.
+/// Pins the remote content of the source in a folder. With `update`, existing pins are resolved again. Nothing is
+/// written until every fetch has succeeded.
 pub fn lock(root: &Path, update: bool, renderer: &Renderer) -> Result<Outcome, String> {
     let path = root.join(LOCK_FILE);
     let mut snapshot = tree::paths(root).map_err(|error| error.to_string())?;
@@ -112,9 +108,9 @@ impl Locker<'_> {
         let is_other = |version: &String| version.trim_start_matches('v') != origin.version.trim_start_matches('v');
         let (digest, resolved) = (Digest::of(&archive), version_of(&archive).filter(is_other));
         if old.map(|old| old.digest) != Some(digest) {
-            let word = if old.is_some() { "changed" } else { "pinned" };
+            let action = if old.is_some() { "changed" } else { "pinned" };
             let version = resolved.as_ref().map(|version| format!(" at {version}")).unwrap_or_default();
-            self.outcome.changes.push(format!("{word} {}{version} sha256:{digest}", origin.words()));
+            self.outcome.changes.push(format!("{action} {}{version} sha256:{digest}", origin.words()));
         }
         self.outcome.lock.charts.push(Locked { origin: origin.clone(), digest, resolved });
         Ok(())
@@ -134,8 +130,8 @@ impl Locker<'_> {
             return Err("its content has changed since it was pinned; run `drover lock --update` and review it".into());
         }
         if old != Some(&locked) || files != stored {
-            let word = old.map_or("pinned", |old| if *old == locked { "restored" } else { "changed" });
-            self.outcome.changes.push(format!("{word} base {url} {}", locked.digest));
+            let action = old.map_or("pinned", |old| if *old == locked { "restored" } else { "changed" });
+            self.outcome.changes.push(format!("{action} base {url} {}", locked.digest));
             self.folders.insert(base.folder.clone(), files.clone());
         }
         for (path, bytes) in files {

@@ -1,5 +1,4 @@
-//! What a change would do to the fleet: the goals of one tree against those of another, with the
-//! hub's own code. Pure: both trees were read.
+//! Computes the effect of a change on the fleet, for `drover plan`, by comparing the goals of two trees. Does no I/O.
 
 mod fold;
 mod owners;
@@ -22,117 +21,106 @@ use super::Offline;
 use fold::Folds;
 use owners::Owners;
 
-/// What a change would do.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    /// By bundle; clusters with the same differences stand together.
+    /// Sorted by bundle. Clusters with identical differences share one entry.
     pub changes: Vec<Change>,
-    /// What the deletion guard would hold.
+    /// Deletions that the guard would hold.
     pub holds: Vec<GuardHold>,
-    /// Bundles that stay as they are because something is wrong with them, and what.
+    /// Bundles that would keep their goal because of a defect, with the reason.
     pub held: BTreeMap<String, String>,
-    /// What is wrong and was not wrong before.
+    /// Only the defects that the change introduces.
     pub defects: Vec<Defect>,
-    /// Clusters that are declared now and were not before.
     pub clusters_added: Vec<String>,
-    /// Clusters that were declared before and are not now: they keep what they have.
+    /// Clusters that are no longer declared. They keep their objects.
     pub clusters_removed: Vec<String>,
 }
 
-/// The same differences of one bundle in some clusters.
+/// The differences of one bundle that some clusters share.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
-    /// Full name of the bundle.
+    /// The bundle's full name.
     pub bundle: String,
-    /// Names of the clusters.
     pub clusters: Vec<String>,
-    /// What differs, by identity.
     pub objects: Vec<ObjectChange>,
     /// Changes of one bundle with the same number differ only in cluster variables.
     pub fold: usize,
 }
 
-/// What becomes of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum What {
-    /// It is new.
     Added,
-    /// Fields of it differ.
     Changed,
-    /// It goes.
     Removed,
-    /// It stays, owned by nobody.
+    /// Left in the cluster, unmanaged.
     Kept,
-    /// Another bundle takes it over.
+    /// Transferred to another bundle.
     HandedOver,
 }
 
-/// One object.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ObjectChange {
-    /// What becomes of it.
     pub what: What,
-    /// Which.
     pub object: Identity,
-    /// The bundle that it goes over to, or, of an added one, comes from, by its full name.
+    /// The full name of the bundle that the object is transferred to or, if it is added, from.
     pub other: Option<String>,
-    /// Whether it goes once somebody says so, and not before.
+    /// Whether its deletion needs confirmation.
     pub confirm: bool,
-    /// What differs, where it is changed; values of Secrets are masked.
+    /// The changed fields. Values of Secrets are masked.
     pub fields: Vec<Field>,
 }
 
-/// A removal that would wait for an operator's word.
+/// Deletions that would need an operator's approval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GuardHold {
-    /// Full name of the bundle.
+    /// The bundle's full name.
     pub bundle: String,
-    /// Names of the clusters.
     pub clusters: Vec<String>,
-    /// The most objects that would go from one of them.
+    /// The largest number of objects deleted from one of the clusters.
     pub objects: usize,
-    /// Whether nothing would remain there.
+    /// Whether the clusters would lose all objects of the bundle.
     pub empties: bool,
 }
 
-/// What `after` would do to a fleet that has settled on `before`.
+/// The effect of `after` on a fleet that has fully applied `before`.
 #[must_use]
 pub fn plan(before: &Offline, after: &Offline) -> Plan {
     let old: BTreeSet<&Defect> = before.defects.iter().collect();
-    let names = |tree: &Offline| tree.clusters.iter().map(|one| one.name.clone()).collect::<BTreeSet<_>>();
-    let (was, is) = (names(before), names(after));
+    let names = |tree: &Offline| tree.clusters.iter().map(|entry| entry.name.clone()).collect::<BTreeSet<_>>();
+    let (old_names, new_names) = (names(before), names(after));
     let mut plan = Plan {
-        defects: after.defects.iter().filter(|one| !one.note && !old.contains(one)).cloned().collect(),
+        defects: after.defects.iter().filter(|entry| !entry.note && !old.contains(entry)).cloned().collect(),
         held: after.goals.held.clone(),
-        clusters_added: is.difference(&was).cloned().collect(),
-        clusters_removed: was.difference(&is).cloned().collect(),
+        clusters_added: new_names.difference(&old_names).cloned().collect(),
+        clusters_removed: old_names.difference(&new_names).cloned().collect(),
         ..Plan::default()
     };
-    let (was_of, is_of) = (Owners::of(before), Owners::of(after));
+    let (old_owners, new_owners) = (Owners::of(before), Owners::of(after));
     let bundles: BTreeSet<&String> = before.goals.bundles.keys().chain(after.goals.bundles.keys()).collect();
     let gap = after.goals.gap(&after.catalog, &after.clusters);
     for bundle in bundles {
-        // What is held stays as it is.
+        // Held bundles do not change.
         if !after.goals.held.contains_key(bundle) && !after.goals.awaited.contains_key(bundle) {
             let kept = &plan.clusters_removed;
-            let compare = Compare { before, after, bundle, kept, gap: gap.as_ref(), was_of: &was_of, is_of: &is_of };
+            let compare =
+                Compare { before, after, bundle, kept, gap: gap.as_ref(), was_of: &old_owners, is_of: &new_owners };
             compare.run(&mut plan.changes, &mut plan.holds);
         }
     }
     plan
 }
 
-/// What a cluster should run, before and after.
+/// A cluster's content before and after the change.
 type Way<'a> = (Option<&'a PairContent>, Option<&'a PairContent>);
 
-/// The comparison of one bundle.
+/// Compares one bundle between two trees.
 struct Compare<'a> {
     before: &'a Offline,
     after: &'a Offline,
     bundle: &'a str,
     /// Clusters that are no longer declared.
     kept: &'a [String],
-    /// What is not known of `after`.
+    /// The clusters for which the goals of `after` may be incomplete.
     gap: Option<&'a Gap>,
     was_of: &'a Owners<'a>,
     is_of: &'a Owners<'a>,
@@ -140,26 +128,26 @@ struct Compare<'a> {
 
 impl<'a> Compare<'a> {
     fn run(&self, changes: &mut Vec<Change>, holds: &mut Vec<GuardHold>) {
-        let mut ways: BTreeMap<Way<'a>, Vec<&'a str>> = BTreeMap::new();
-        for (cluster, way) in self.ways() {
-            if way.0 != way.1 {
-                ways.entry(way).or_default().push(cluster);
+        let mut transitions: BTreeMap<Way<'a>, Vec<&'a str>> = BTreeMap::new();
+        for (cluster, transition) in self.ways() {
+            if transition.0 != transition.1 {
+                transitions.entry(transition).or_default().push(cluster);
             }
         }
         let mut found: Vec<Change> = Vec::new();
         let mut losses: BTreeMap<&str, Arc<Loss>> = BTreeMap::new();
         let mut folds = Folds::default();
-        for (way @ (old, new), clusters) in ways {
-            let (were, are) =
+        for (transition @ (old, new), clusters) in transitions {
+            let (old_identities, new_identities) =
                 (self.identities(self.before, old), new.map(|new| self.identities(self.after, Some(new))));
             let (old, new) = (self.objects(self.before, old), self.objects(self.after, new));
             let all = differences(&old, &new);
-            // Clusters with the same objects may differ in who else names them.
-            let mut alike: Vec<(Arc<Loss>, Vec<ObjectChange>, Vec<String>)> = Vec::new();
+            // Clusters with the same content can still differ in which other bundles claim the objects.
+            let mut groups: Vec<(Arc<Loss>, Vec<ObjectChange>, Vec<String>)> = Vec::new();
             for cluster in clusters {
-                let loss = self.is_of.loss(self.bundle, cluster, &were, are.as_ref());
-                let objects = self.told(&all, cluster, &loss, &were);
-                let same = alike.iter_mut().find(|(known, told, _)| **known == loss && *told == objects);
+                let loss = self.is_of.loss(self.bundle, cluster, &old_identities, new_identities.as_ref());
+                let objects = self.told(&all, cluster, &loss, &old_identities);
+                let same = groups.iter_mut().find(|(known, told, _)| **known == loss && *told == objects);
                 let loss = match same {
                     Some((known, _, names)) => {
                         names.push(cluster.to_owned());
@@ -167,17 +155,17 @@ impl<'a> Compare<'a> {
                     }
                     None => {
                         let loss = Arc::new(loss);
-                        alike.push((Arc::clone(&loss), objects, vec![cluster.to_owned()]));
+                        groups.push((Arc::clone(&loss), objects, vec![cluster.to_owned()]));
                         loss
                     }
                 };
                 losses.insert(cluster, loss);
             }
-            for (_, objects, names) in alike.into_iter().filter(|(_, objects, _)| !objects.is_empty()) {
+            for (_, objects, names) in groups.into_iter().filter(|(_, objects, _)| !objects.is_empty()) {
                 match found.iter_mut().find(|change| change.objects == objects) {
                     Some(change) => change.clusters.extend(names),
                     None => {
-                        let fold = folds.number(self, way, &objects);
+                        let fold = folds.number(self, transition, &objects);
                         found.push(Change { bundle: self.bundle.to_owned(), clusters: names, objects, fold });
                     }
                 }
@@ -191,43 +179,42 @@ impl<'a> Compare<'a> {
         holds.extend(self.guarded(&losses));
     }
 
-    /// What each cluster should run, before and after. One that is no longer declared keeps what it
-    /// has.
+    /// Each cluster's content before and after. A cluster that is no longer declared keeps its content.
     fn ways(&self) -> BTreeMap<&'a str, Way<'a>> {
-        let mut ways: BTreeMap<&'a str, Way<'a>> = BTreeMap::new();
+        let mut transitions: BTreeMap<&'a str, Way<'a>> = BTreeMap::new();
         for (cluster, content) in contents(self.before, self.bundle) {
             let new = self.kept.iter().any(|kept| kept == cluster).then_some(content);
-            ways.insert(cluster, (Some(content), new));
+            transitions.insert(cluster, (Some(content), new));
         }
         for (cluster, content) in contents(self.after, self.bundle) {
-            ways.entry(cluster).or_default().1 = Some(content);
+            transitions.entry(cluster).or_default().1 = Some(content);
         }
-        ways
+        transitions
     }
 
-    /// Differences as one cluster has them: what goes there, stays, or goes over from one bundle to another.
-    fn told(&self, all: &[ObjectChange], cluster: &str, loss: &Loss, were: &Identities) -> Vec<ObjectChange> {
-        let mut told = all.to_vec();
-        for one in &mut told {
-            match one.what {
-                What::Added => one.other = self.was_of.other(&one.object, cluster, self.bundle).map(str::to_owned),
+    /// Refines the differences for one cluster, marking objects as deleted, kept or transferred.
+    fn told(&self, all: &[ObjectChange], cluster: &str, loss: &Loss, old_identities: &Identities) -> Vec<ObjectChange> {
+        let mut changes = all.to_vec();
+        for entry in &mut changes {
+            match entry.what {
+                What::Added => entry.other = self.was_of.other(&entry.object, cluster, self.bundle).map(str::to_owned),
                 What::Removed => {
-                    let to = loss.handed.iter().find(|(_, objects)| objects.contains(&one.object));
+                    let to = loss.handed.iter().find(|(_, objects)| objects.contains(&entry.object));
                     if let Some((to, _)) = to {
-                        (one.what, one.other) = (What::HandedOver, Some(to.clone()));
-                    } else if loss.kept.contains(&one.object) {
-                        one.what = What::Kept;
+                        (entry.what, entry.other) = (What::HandedOver, Some(to.clone()));
+                    } else if loss.kept.contains(&entry.object) {
+                        entry.what = What::Kept;
                     } else {
-                        one.confirm = were.objects.get(&one.object) == Some(&Prune::Confirm);
+                        entry.confirm = old_identities.objects.get(&entry.object) == Some(&Prune::Confirm);
                     }
                 }
                 What::Changed | What::Kept | What::HandedOver => {}
             }
         }
-        told
+        changes
     }
 
-    /// The identities of what a cluster should run, and what becomes of each.
+    /// The identities in `content`, with their prune policies.
     fn identities(&self, tree: &Offline, content: Option<&PairContent>) -> Identities {
         let known = content.and_then(|content| {
             let rendered = tree.rendered(self.bundle, &content.variant)?;
@@ -244,10 +231,11 @@ impl<'a> Compare<'a> {
         bound.into_iter().filter_map(|object| Some((placed(&object, namespace.as_deref())?, object))).collect()
     }
 
-    /// What the guard would hold, under the guard of before, as the hub judges it.
+    /// The deletions that the guard would hold. Like the hub, this uses the guard settings from before the change.
     fn guarded(&self, losses: &BTreeMap<&'a str, Arc<Loss>>) -> Vec<GuardHold> {
         let Some(goal) = self.before.goals.bundles.get(self.bundle) else { return Vec::new() };
-        let numbers: BTreeMap<&str, u32> = self.before.clusters.iter().map(|one| (&*one.name, one.number)).collect();
+        let numbers: BTreeMap<&str, u32> =
+            self.before.clusters.iter().map(|entry| (&*entry.name, entry.number)).collect();
         let assigned = goal.pairs.iter().flat_map(|(_, clusters)| clusters).map(|cluster| (cluster, 0_u32));
         let bundle = Bundle { assigned: assigned.collect(), guard: goal.guard.clone(), ..Bundle::default() };
         let by_number: BTreeMap<u32, (&str, &Arc<Loss>)> =
@@ -255,9 +243,9 @@ impl<'a> Compare<'a> {
         let only = by_number.iter().map(|(number, (_, loss))| (*number, Arc::clone(loss))).collect();
         let mut held = guard::guarded(&bundle, &Guard::default(), &only, 0);
         if let Some(gap) = self.gap {
-            let open = self.after.clusters.iter().filter(|one| gap.clusters.contains(one.number));
-            let losing = open.filter(|one| losses.get(&*one.name).is_some_and(|loss| loss.counted > 0));
-            held.extend(losing.filter_map(|one| numbers.get(&*one.name)));
+            let open = self.after.clusters.iter().filter(|entry| gap.clusters.contains(entry.number));
+            let losing = open.filter(|entry| losses.get(&*entry.name).is_some_and(|loss| loss.counted > 0));
+            held.extend(losing.filter_map(|entry| numbers.get(&*entry.name)));
         }
         let held = held.iter().filter_map(|number| by_number.get(number));
         let mut by_kind: BTreeMap<bool, GuardHold> = BTreeMap::new();
@@ -276,21 +264,22 @@ impl<'a> Compare<'a> {
     }
 }
 
-/// The clusters of a bundle and what each should run.
+/// The clusters of a bundle, each with its content.
 fn contents<'a>(tree: &'a Offline, bundle: &str) -> impl Iterator<Item = (&'a str, &'a PairContent)> {
     let goal: Option<&BundleGoals> = tree.goals.bundles.get(bundle);
     let pairs = goal.into_iter().flat_map(|goal| &goal.pairs);
     pairs.flat_map(|(content, numbers)| {
-        let of_pair = tree.clusters.iter().filter(|one| numbers.contains(one.number));
-        of_pair.map(move |one| (&*one.name, content))
+        let of_pair = tree.clusters.iter().filter(|entry| numbers.contains(entry.number));
+        of_pair.map(move |entry| (&*entry.name, content))
     })
 }
 
-/// The identity as the cluster will have it, as far as that can be told here.
+/// An object's identity, with the namespace that the spoke would give it.
 fn placed(object: &Json, namespace: Option<&str>) -> Option<Identity> {
     let mut id = identity(object).ok()?;
-    let is_open = hub_core::source::kind_scope::scope(&id.kind) != Some(hub_core::source::kind_scope::Scope::Cluster);
-    if id.namespace.is_empty() && is_open {
+    let may_be_namespaced =
+        hub_core::source::kind_scope::scope(&id.kind) != Some(hub_core::source::kind_scope::Scope::Cluster);
+    if id.namespace.is_empty() && may_be_namespaced {
         id.namespace = namespace.unwrap_or_default().to_owned();
     }
     Some(id)
@@ -300,7 +289,7 @@ fn differences(old: &BTreeMap<Identity, Json>, new: &BTreeMap<Identity, Json>) -
     let ids: BTreeSet<&Identity> = old.keys().chain(new.keys()).collect();
     let mut found = Vec::new();
     for id in ids {
-        let (what, fields) = match (old.get(id), new.get(id)) {
+        let (kind, fields) = match (old.get(id), new.get(id)) {
             (Some(before), Some(after)) if before == after => continue,
             (Some(before), Some(after)) => {
                 let fields = difference::fields(before, after);
@@ -309,7 +298,7 @@ fn differences(old: &BTreeMap<Identity, Json>, new: &BTreeMap<Identity, Json>) -
             (None, _) => (What::Added, Vec::new()),
             (_, None) => (What::Removed, Vec::new()),
         };
-        found.push(ObjectChange { what, object: id.clone(), other: None, confirm: false, fields });
+        found.push(ObjectChange { what: kind, object: id.clone(), other: None, confirm: false, fields });
     }
     found
 }

@@ -1,4 +1,5 @@
-//! As which source a tree is read: the root source, or a further one within what the root lets it do.
+//! Determines whether a working tree is read as the root source, or as an additional source with the permissions that
+//! the root grants it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -10,27 +11,24 @@ use hub_core::source::yaml::unknown;
 
 use super::tree::{self, TreeError};
 
-/// The name that a source has where no hub gives it one.
+/// The source's name when no hub provides one.
 pub const SOURCE: &str = "main";
 
-/// As which source a tree is read.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Role {
     pub(super) source: String,
-    /// What the root declares; `None` where the tree is the root's own.
+    /// The root source's catalog; `None` if the tree is the root source.
     pub(super) root: Option<Box<Catalog>>,
     pub(super) may: Option<May>,
-    /// Clusters that joined with a token, and that no source need declare, with their labels.
+    /// The labels of clusters that joined with a token and need no declaration.
     pub(super) joined: BTreeMap<String, BTreeMap<String, String>>,
 }
 
-/// Why a tree cannot be read as that source.
 #[derive(Debug, thiserror::Error)]
 pub enum RoleError {
-    /// The root's tree cannot be read.
     #[error(transparent)]
     Tree(#[from] TreeError),
-    /// The root declares no such source, or in a way that counts for nothing.
+    /// The root source has no valid declaration of the source.
     #[error("{0}")]
     Undeclared(String),
 }
@@ -43,10 +41,7 @@ impl Default for Role {
 }
 
 impl Role {
-    /// The source of that name which the declarations below the folder `root` declare.
-    ///
-    /// # Errors
-    /// The folder cannot be read, or declares no such source.
+    /// The role of the source `name`, as declared by the root source in the folder `root`.
     pub fn of(root: &Path, name: &str) -> Result<Self, RoleError> {
         let mut snapshot = tree::paths(root)?;
         let declarations: BTreeSet<String> =
@@ -59,29 +54,29 @@ impl Role {
         }
         let known: Vec<&str> = parsed.catalog.sources.keys().map(String::as_str).collect();
         let mut why = format!("{}: {}", root.display(), unknown("source", name, &known));
-        // It may be one of those that could not be read.
+        // The source's declaration may be among the invalid ones.
         for defect in parsed.defects.iter().filter(|defect| !defect.note && defect.bundle.is_none()) {
             why += &format!("\n{defect}");
         }
         Err(RoleError::Undeclared(why))
     }
 
-    /// The same with clusters of a running fleet as well. Of one that is declared the labels of its declaration count first.
+    /// Adds the clusters of a running fleet. Declared labels take precedence over theirs.
     #[must_use]
     pub fn with_joined(self, joined: BTreeMap<String, BTreeMap<String, String>>) -> Self {
         Self { joined, ..self }
     }
 
-    /// It in words, for people.
+    /// Describes the role for messages.
     #[must_use]
     pub fn words(&self) -> String {
         match self.root {
             None => "read as the root source".to_owned(),
-            Some(_) => format!("read as source {}, within its `may`", self.source),
+            Some(_) => format!("read as source {}, restricted by its `may` permissions", self.source),
         }
     }
 
-    /// The labels of all clusters that there are, by name.
+    /// The labels of all clusters, by name.
     pub(super) fn clusters(&self, own: &Catalog) -> BTreeMap<String, BTreeMap<String, String>> {
         let mut all = self.joined.clone();
         for (name, item) in &self.fleet(own).clusters {
@@ -91,7 +86,7 @@ impl Role {
         all
     }
 
-    /// What says which clusters there are: the root, or the tree itself.
+    /// The catalog that declares the clusters, which is the root source's.
     pub(super) fn fleet<'a>(&'a self, own: &'a Catalog) -> &'a Catalog {
         self.root.as_deref().unwrap_or(own)
     }
@@ -124,49 +119,50 @@ mod tests {
     }
 
     fn read(folder: &tempfile::TempDir, role: &Role) -> (Offline, Vec<String>) {
-        let offline = Offline::load(folder.path(), role, &Renderer::default()).unwrap();
-        let wrong = offline.lint().into_iter().filter(|one| !one.note).map(|one| one.to_string()).collect();
-        (offline, wrong)
+        let worktree = Offline::load(folder.path(), role, &Renderer::default()).unwrap();
+        let defects =
+            worktree.lint().into_iter().filter(|defect| !defect.note).map(|defect| defect.to_string()).collect();
+        (worktree, defects)
     }
 
     #[test]
-    fn what_the_root_may_a_further_source_may_not() {
+    fn restricts_only_additional_sources() {
         let (mine, theirs) = (team("team-a"), team("kube-system"));
-        assert!(read(&theirs, &Role::default()).1.is_empty(), "the root source may do everything");
-        // Whether the clusters are known or not, the same is refused.
+        assert!(read(&theirs, &Role::default()).1.is_empty(), "the root source is unrestricted");
+        // The object is rejected whether or not any cluster is declared.
         for root in [tree(&[("drover.yaml", &(CLUSTERS.to_owned() + TEAM))]), tree(&[("drover.yaml", TEAM)])] {
             let role = Role::of(root.path(), "team").unwrap();
             assert!(read(&mine, &role).1.is_empty());
             let found = read(&theirs, &role).1;
             assert!(found.len() == 1 && found[0].starts_with("drover.yaml:1: defect: "), "{found:?}");
-            assert!(found[0].contains("namespace kube-system is none that this source may use"), "{found:?}");
+            assert!(found[0].contains("namespace kube-system is not allowed for this source"), "{found:?}");
         }
     }
 
     #[test]
-    fn clusters_are_those_of_the_root_that_the_source_sees() {
+    fn targets_only_permitted_clusters_of_the_root() {
         let root = tree(&[("drover.yaml", &(CLUSTERS.to_owned() + TEAM))]);
-        let (offline, wrong) = read(&team("team-a"), &Role::of(root.path(), "team").unwrap());
-        assert!(wrong.is_empty(), "{wrong:?}");
-        assert_eq!(offline.render("app", "a").map(|objects| objects.len()).unwrap(), 1);
-        let unseen = offline.render("app", "b").unwrap_err().to_string();
+        let (worktree, defects) = read(&team("team-a"), &Role::of(root.path(), "team").unwrap());
+        assert!(defects.is_empty(), "{defects:?}");
+        assert_eq!(worktree.render("app", "a").map(|objects| objects.len()).unwrap(), 1);
+        let unseen = worktree.render("app", "b").unwrap_err().to_string();
         assert_eq!(unseen, "bundle team/app has no target that matches cluster b");
         let (root_itself, _) = read(&root, &Role::default());
         assert_eq!(root_itself.clusters().len(), 2);
     }
 
     #[test]
-    fn clusters_that_joined_need_no_declaration() {
+    fn joined_clusters_need_no_declaration() {
         let labels = |team: &str| BTreeMap::from([("team".to_owned(), team.to_owned())]);
         let joined = BTreeMap::from([("a".to_owned(), labels("b")), ("c".to_owned(), labels("a"))]);
         let root = tree(&[("drover.yaml", &(CLUSTERS.to_owned() + TEAM))]);
-        let (offline, _) = read(&team("team-a"), &Role::of(root.path(), "team").unwrap().with_joined(joined));
-        let there = |cluster: &str| offline.render("app", cluster).is_ok();
-        assert!(there("a") && !there("b") && there("c"), "a declaration counts more than what somebody saw");
+        let (worktree, _) = read(&team("team-a"), &Role::of(root.path(), "team").unwrap().with_joined(joined));
+        let is_deployed = |cluster: &str| worktree.render("app", cluster).is_ok();
+        assert!(is_deployed("a") && !is_deployed("b") && is_deployed("c"), "declared labels take precedence");
     }
 
     #[test]
-    fn a_source_that_the_root_does_not_declare() {
+    fn reports_undeclared_source() {
         let root = tree(&[("drover.yaml", &TEAM.replace("url: ", "uri: "))]);
         let why = Role::of(root.path(), "team").unwrap_err().to_string();
         assert!(why.contains("\"team\"") && why.contains("drover.yaml:5: defect: "), "{why}");

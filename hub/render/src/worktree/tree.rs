@@ -1,4 +1,4 @@
-//! A working tree as a snapshot: paths first, content only of what is asked for.
+//! Reads a working tree into a snapshot: first all paths, then the content of the requested files.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -7,27 +7,18 @@ use std::{fs, io};
 use hub_core::source::tree::{File, GIT_MODULES, Mode, Modules, Snapshot, path_of};
 use proto_model::limits;
 
-/// Why a tree cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum TreeError {
-    /// The system says no.
     #[error("{}: {error}", path.display())]
-    Io {
-        /// What was being read.
-        path: PathBuf,
-        /// What the system says.
-        error: io::Error,
-    },
-    /// It is no folder.
-    #[error("{}: is no folder; give the folder that the source reads", .0.display())]
+    Io { path: PathBuf, error: io::Error },
+    #[error("{}: not a folder; pass the folder that the source reads", .0.display())]
     NotAFolder(PathBuf),
-    /// There is too much of it.
-    #[error("{}: has more than {max} files", .0.display(), max = limits::TREE_PATHS_MAX)]
+    #[error("{}: the folder has more than {max} files", .0.display(), max = limits::TREE_PATHS_MAX)]
     TooMany(PathBuf),
 }
 
-/// The paths below a folder, without content. A path stands for its id: within one snapshot it
-/// is as good.
+/// Lists the paths below a folder, without content. Each path serves as its file's id, which is enough within one
+/// snapshot.
 pub(super) fn paths(root: &Path) -> Result<Snapshot, TreeError> {
     if !root.is_dir() {
         return Err(TreeError::NotAFolder(root.into()));
@@ -40,14 +31,13 @@ pub(super) fn paths(root: &Path) -> Result<Snapshot, TreeError> {
         for entry in fs::read_dir(&path).map_err(failed)? {
             let entry = entry.map_err(failed)?;
             let name = entry.file_name();
-            // Git's own folder is no content.
             if name == ".git" {
                 continue;
             }
             let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
-            let (below, is_name) = path_of(&prefix, name.as_encoded_bytes());
+            let (below, is_valid_name) = path_of(&prefix, name.as_encoded_bytes());
             let kind = entry.file_type().map_err(failed)?;
-            let mode = if !is_name {
+            let mode = if !is_valid_name {
                 Mode::Unnamed
             } else if kind.is_symlink() {
                 Mode::Symlink
@@ -73,7 +63,7 @@ pub(super) fn paths(root: &Path) -> Result<Snapshot, TreeError> {
     Ok(snapshot)
 }
 
-/// Where the repository that a folder lies in names its submodules. What cannot be read names none.
+/// Reads `.gitmodules` of the repository that contains `root`. An unreadable file counts as empty.
 fn modules(root: &Path) -> Modules {
     let Ok(root) = root.canonicalize() else { return Modules::default() };
     let Some(repository) = root.ancestors().find(|above| above.join(".git").exists()) else {
@@ -86,7 +76,7 @@ fn modules(root: &Path) -> Modules {
     Modules::read(&bytes, &folder)
 }
 
-/// Reads some files. Those over the limit stay without content, as in the hub.
+/// Reads the content of `paths`. As in the hub, files over the size limit get none.
 pub(super) fn read(root: &Path, snapshot: &mut Snapshot, paths: BTreeSet<String>) -> Result<(), TreeError> {
     for path in &paths {
         let Some(file) = snapshot.files.get_mut(path).filter(|file| file.mode.is_file()) else {

@@ -1,4 +1,4 @@
-//! Charts from a repository over HTTP: fetched once, kept by digest, and never other bytes than those pinned.
+//! Tests fetching, caching and verifying charts from an HTTP repository.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -14,13 +14,13 @@ use tests_tools::{Program, tools};
 
 use crate::case::programs;
 
-/// Serves a folder until the test's process ends.
+/// Serves a folder until the test process exits.
 pub(crate) fn serve(folder: PathBuf) -> Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let url = format!("http://{}", listener.local_addr()?);
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            // Whoever went away needs no answer.
+            // Ignore clients that disconnect.
             let _ = answer(stream, &folder);
         }
     });
@@ -29,9 +29,9 @@ pub(crate) fn serve(folder: PathBuf) -> Result<String> {
 
 fn answer(mut stream: TcpStream, folder: &Path) -> std::io::Result<()> {
     let mut lines = BufReader::new(stream.try_clone()?).lines();
-    let asked = lines.next().transpose()?.unwrap_or_default();
+    let request_line = lines.next().transpose()?.unwrap_or_default();
     while lines.next().transpose()?.is_some_and(|line| !line.is_empty()) {}
-    let name = asked.split([' ', '?']).nth(1).unwrap_or_default().trim_start_matches('/').to_owned();
+    let name = request_line.split([' ', '?']).nth(1).unwrap_or_default().trim_start_matches('/').to_owned();
     match std::fs::read(folder.join(name)) {
         Ok(bytes) => {
             write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", bytes.len())?;
@@ -50,7 +50,7 @@ pub(crate) fn helm(args: &[&str]) -> Result<()> {
 
 /// A repository with one version of one chart.
 fn repository(folder: &Path) -> Result<Origin> {
-    let text = folder.to_str().context("a path that is no text")?;
+    let text = folder.to_str().context("the path is not UTF-8")?;
     let chart = folder.join("web");
     std::fs::create_dir(&chart)?;
     std::fs::write(chart.join("Chart.yaml"), "apiVersion: v2\nname: web\nversion: 1.2.3\n")?;
@@ -60,28 +60,35 @@ fn repository(folder: &Path) -> Result<Origin> {
     Ok(Origin { repo: Some(repo), oci: None, chart: "web".into(), version: "1.2.3".into() })
 }
 
-pub(crate) fn a_chart_of_a_repository_is_fetched_once() -> Result<()> {
-    let (place, kept) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let origin = repository(place.path())?;
-    let (programs, charts) = (programs()?, Charts::in_folder(kept.path().join("charts")));
-    let archive = std::fs::read(place.path().join("web-1.2.3.tgz"))?;
-    ensure!(programs.pull(&origin, None).map_err(anyhow::Error::msg)? == archive, "other bytes");
+pub(crate) fn caches_fetched_chart() -> Result<()> {
+    let (folder, cache) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let origin = repository(folder.path())?;
+    let (programs, charts) = (programs()?, Charts::in_folder(cache.path().join("charts")));
+    let archive = std::fs::read(folder.path().join("web-1.2.3.tgz"))?;
+    ensure!(programs.pull(&origin, None).map_err(anyhow::Error::msg)? == archive, "the archive differs");
     let digest = Digest::of(&archive);
-    ensure!(*charts.get(&programs, &origin, None, &digest).map_err(anyhow::Error::msg)? == *archive, "other bytes");
-    // Kept, so the repository may be gone.
-    std::fs::remove_file(place.path().join("index.yaml"))?;
-    ensure!(charts.get(&programs, &origin, None, &digest).is_ok(), "it was kept");
-    let gone = charts.get(&programs, &origin, None, &Digest::of(b"other")).err().context("it is gone")?;
-    ensure!(gone.contains("cannot be fetched") && gone.contains("web 1.2.3"), "{gone}");
+    ensure!(
+        *charts.get(&programs, &origin, None, &digest).map_err(anyhow::Error::msg)? == *archive,
+        "the archive differs"
+    );
+    // The chart is cached, so the repository is no longer needed.
+    std::fs::remove_file(folder.path().join("index.yaml"))?;
+    ensure!(charts.get(&programs, &origin, None, &digest).is_ok(), "the chart must be cached");
+    let error =
+        charts.get(&programs, &origin, None, &Digest::of(b"other")).err().context("an uncached chart must fail")?;
+    ensure!(error.contains("cannot be fetched") && error.contains("web 1.2.3"), "{error}");
     Ok(())
 }
 
-pub(crate) fn a_chart_with_other_bytes_than_pinned() -> Result<()> {
-    let place = tempfile::tempdir()?;
-    let origin = repository(place.path())?;
+pub(crate) fn rejects_digest_mismatch() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let origin = repository(folder.path())?;
     let programs = programs()?;
-    let error = Charts::default().get(&programs, &origin, None, &Digest::of(b"other")).err().context("it was taken")?;
-    ensure!(error.contains("has other bytes than drover.lock pins") && error.contains("--update"), "{error}");
+    let error = Charts::default()
+        .get(&programs, &origin, None, &Digest::of(b"other"))
+        .err()
+        .context("a digest mismatch must fail")?;
+    ensure!(error.contains("does not match the digest in drover.lock") && error.contains("--update"), "{error}");
     let missing = Origin { version: "9.9.9".into(), ..origin };
     let error = programs.pull(&missing, None).err().context("there is no such version")?;
     ensure!(error.contains("9.9.9"), "{error}");

@@ -1,5 +1,5 @@
-//! What the hub renders equals what the bare programs render, object by object, as kubectl reads
-//! it; what Drover changes on purpose is taken away on both sides, and looked at by itself.
+//! Checks that the hub renders the same objects as Helm and Kustomize run directly. Drover's deliberate changes are
+//! removed from both sides and checked separately.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,20 +15,20 @@ use serde_json::{Deserializer, Value as Json, json};
 use tests_tools::fleet::run;
 use tests_tools::{Program, tools};
 
-use crate::case::{Case, KUBE_VERSION, NAMESPACE, RELEASE, folder, manifests, programs, words};
+use crate::case::{Case, KUBE_VERSION, NAMESPACE, RELEASE, folder, manifests, programs, to_error};
 
-/// What a bare program prints, as kubectl reads it.
-fn by_kubectl(printed: &str) -> Result<Vec<Json>> {
-    let place = tempfile::tempdir()?;
-    let file = place.path().join("all.yaml");
-    std::fs::write(&file, printed)?;
+/// Parses a program's output with kubectl.
+fn by_kubectl(output: &str) -> Result<Vec<Json>> {
+    let temporary = tempfile::tempdir()?;
+    let file = temporary.path().join("all.yaml");
+    std::fs::write(&file, output)?;
     let mut command = Command::new(tools::program(Program::Kubectl)?);
     command.args(["annotate", "--local", "--dry-run=client", "-o", "json", "-f"]).arg(&file).arg("tests=x").env_clear();
     let text = run(command)?;
     Deserializer::from_str(&text).into_iter::<Json>().map(|object| Ok(object?)).collect()
 }
 
-/// Takes away what Drover and kubectl put there.
+/// Removes the fields that Drover and kubectl add or drop.
 fn plain(mut object: Json, namespace: &str) -> Json {
     let is_hook = object.pointer("/metadata/annotations/drover.dev~1hook").is_some();
     if let Some(map) = object.as_object_mut() {
@@ -55,11 +55,11 @@ fn is_left_out(object: &Json) -> bool {
     hook == Some("test")
 }
 
-/// Compares, and gives what the hub rendered.
-fn compare(case: &Case, printed: &str, namespace: &str) -> Result<Vec<Json>> {
-    let rendered = case.render(&programs()?).map_err(words)?;
+/// Asserts that the hub's objects equal those in `output`, and returns them.
+fn compare(case: &Case, output: &str, namespace: &str) -> Result<Vec<Json>> {
+    let rendered = case.render(&programs()?).map_err(to_error)?;
     let ours = manifests(&rendered);
-    let theirs: Vec<Json> = by_kubectl(printed)?.into_iter().filter(|object| !is_left_out(object)).collect();
+    let theirs: Vec<Json> = by_kubectl(output)?.into_iter().filter(|object| !is_left_out(object)).collect();
     ensure!(!theirs.is_empty() && ours.len() == theirs.len(), "{} objects, not {}", ours.len(), theirs.len());
     for (ours, theirs) in ours.iter().zip(theirs) {
         let (ours, theirs) = (plain(ours.clone(), namespace), plain(theirs, namespace));
@@ -82,7 +82,7 @@ fn bare_kustomize(folder: &Path) -> Result<String> {
     run(command)
 }
 
-pub(crate) fn an_umbrella_chart_with_subcharts_and_conditions() -> Result<()> {
+pub(crate) fn renders_umbrella_chart() -> Result<()> {
     let case = Case::read("umbrella")?.helm("shop", |helm| {
         helm.values_files = vec!["production.yaml".into()];
         helm.values = [json!({"web": {"image": "front"}}), json!({"web": {"image": "shop"}})]
@@ -91,88 +91,91 @@ pub(crate) fn an_umbrella_chart_with_subcharts_and_conditions() -> Result<()> {
             .collect();
         helm.api_versions = vec!["monitoring.coreos.com/v1".into()];
     });
-    // The bare program has the folder of the same source brought to it by hand.
-    let place = tempfile::tempdir()?;
+    // Plain Helm needs the local dependency copied into `charts/`.
+    let temporary = tempfile::tempdir()?;
     run({
         let mut copy = Command::new("cp");
-        copy.arg("-r").arg(folder("umbrella").join(".")).arg(place.path());
+        copy.arg("-r").arg(folder("umbrella").join(".")).arg(temporary.path());
         copy
     })?;
-    std::fs::rename(place.path().join("worker"), place.path().join("shop/charts/worker"))?;
-    let values = place.path().join("production.yaml");
+    std::fs::rename(temporary.path().join("worker"), temporary.path().join("shop/charts/worker"))?;
+    let values = temporary.path().join("production.yaml");
     let args = ["-f", &values.to_string_lossy(), "--set", "web.image=shop", "-a", "monitoring.coreos.com/v1"];
-    let objects = compare(&case, &bare_helm(&place.path().join("shop"), &args)?, NAMESPACE)?;
-    let image = objects.iter().find_map(|one| one.pointer("/spec/template/spec/containers/0/image"));
+    let objects = compare(&case, &bare_helm(&temporary.path().join("shop"), &args)?, NAMESPACE)?;
+    let image = objects.iter().find_map(|item| item.pointer("/spec/template/spec/containers/0/image"));
     ensure!(image == Some(&json!("registry.example.com/shop:7e2")), "{image:?}");
-    ensure!(objects.iter().all(|one| one["metadata"]["name"] != "cache-is-off"), "the condition is off");
+    ensure!(objects.iter().all(|item| item["metadata"]["name"] != "cache-is-off"), "the condition is off");
     Ok(())
 }
 
-pub(crate) fn an_operator_with_hooks_and_definitions() -> Result<()> {
+pub(crate) fn renders_hooks_and_crds() -> Result<()> {
     let case = Case::read("operator")?.helm("", |_| {});
     let objects = compare(&case, &bare_helm(&folder("operator"), &[])?, NAMESPACE)?;
     let order = |name: &str, kind: &str| {
-        let one = objects.iter().find(|one| one["metadata"]["name"] == name && one["kind"] == kind);
-        one.and_then(|one| one["metadata"]["annotations"]["drover.dev/order"].as_str()).map(ToOwned::to_owned)
+        let item = objects.iter().find(|item| item["metadata"]["name"] == name && item["kind"] == kind);
+        item.and_then(|item| item["metadata"]["annotations"]["drover.dev/order"].as_str()).map(ToOwned::to_owned)
     };
     ensure!(order("rel-setup", "ServiceAccount").as_deref() == Some("-1000005"));
     ensure!(order("rel-setup", "Job").as_deref() == Some("-1000000"));
     ensure!(order("rel-check", "Job").as_deref() == Some("1000001"));
     ensure!(order("rel", "ServiceAccount").is_none());
-    let notes = case.render(&programs()?).map_err(words)?.notes;
+    let notes = case.render(&programs()?).map_err(to_error)?.notes;
     let has =
-        |file: &str, word: &str| notes.iter().any(|one| one.note && one.file == file && one.message.contains(word));
+        |file: &str, word: &str| notes.iter().any(|item| item.note && item.file == file && item.message.contains(word));
     ensure!(has("templates/tests/connection.yaml", "Pod rel-test-connection is left out: it is a test"), "{notes:?}");
-    ensure!(objects.iter().any(|one| one["metadata"]["name"] == "rel-cleanup"), "the delete hook is sent to the spoke");
+    ensure!(
+        objects.iter().any(|item| item["metadata"]["name"] == "rel-cleanup"),
+        "the delete hook is sent to the spoke"
+    );
     ensure!(notes.len() == 1, "{notes:?}");
     Ok(())
 }
 
-pub(crate) fn a_library_chart() -> Result<()> {
+pub(crate) fn renders_library_chart() -> Result<()> {
     let case = Case::read("library")?.helm("", |_| {});
     compare(&case, &bare_helm(&folder("library"), &[])?, NAMESPACE).map(drop)
 }
 
-pub(crate) fn a_chart_with_files_and_tpl() -> Result<()> {
+pub(crate) fn renders_files_and_tpl() -> Result<()> {
     let case = Case::read("files")?.helm("", |_| {});
     let objects = compare(&case, &bare_helm(&folder("files"), &[])?, NAMESPACE)?;
-    let config = objects.iter().find(|one| one["kind"] == "ConfigMap").context("no ConfigMap")?;
+    let config = objects.iter().find(|item| item["kind"] == "ConfigMap").context("no ConfigMap")?;
     let conf = config["data"]["nginx.conf"].as_str().unwrap_or_default();
     ensure!(conf.contains("$upstream${request_uri}"), "{conf}");
     Ok(())
 }
 
-pub(crate) fn kustomize_overlays_with_generators_and_patches() -> Result<()> {
+pub(crate) fn renders_overlays_with_generators() -> Result<()> {
     let case = Case::read("overlays")?.kustomize("production");
     compare(&case, &bare_kustomize(&folder("overlays/production"))?, "default").map(drop)
 }
 
-pub(crate) fn kustomize_components_and_replacements() -> Result<()> {
+pub(crate) fn renders_components_and_replacements() -> Result<()> {
     let case = Case::read("components")?.kustomize("site");
     compare(&case, &bare_kustomize(&folder("components/site"))?, "default").map(drop)
 }
 
-pub(crate) fn a_monitoring_stack_of_definitions_and_dashboards() -> Result<()> {
+pub(crate) fn renders_monitoring_stack() -> Result<()> {
     let case = Case::read("monitoring")?.kustomize("");
     compare(&case, &bare_kustomize(&folder("monitoring"))?, "default").map(drop)
 }
 
-/// Where a chart might come from; nobody asks there.
+/// A placeholder origin that is never contacted.
 fn origin() -> Origin {
     let repo = Some("https://charts.example.com".into());
     Origin { repo, oci: None, chart: "api".into(), version: "1.0.0".into() }
 }
 
-/// The same chart, packed, and as a packed subchart of another one.
-pub(crate) fn a_packed_chart() -> Result<()> {
-    let place = tempfile::tempdir()?;
+/// Renders one chart as an archive, and as an archived subchart.
+pub(crate) fn renders_chart_archive() -> Result<()> {
+    let temporary = tempfile::tempdir()?;
     let mut command = Command::new(tools::program(Program::Helm)?);
-    command.env_clear().env("HOME", place.path()).args(["package", "--destination"]).arg(place.path());
+    command.env_clear().env("HOME", temporary.path()).args(["package", "--destination"]).arg(temporary.path());
     run({
         command.arg(folder("library"));
         command
     })?;
-    let archive = std::fs::read(place.path().join("api-1.0.0.tgz"))?;
+    let archive = std::fs::read(temporary.path().join("api-1.0.0.tgz"))?;
     let bare = bare_helm(&folder("library"), &[])?;
     let digest = Digest::of(&archive);
     let mut packed = Case::of(&[]).helm("", |helm| {
@@ -187,8 +190,8 @@ pub(crate) fn a_packed_chart() -> Result<()> {
     compare(&outer, &bare, NAMESPACE).map(drop)
 }
 
-/// One patch, over what three ways of rendering give.
-pub(crate) fn patches_over_all_ways_of_rendering() -> Result<()> {
+/// Applies the same patches to the output of all three engines.
+pub(crate) fn patches_apply_to_every_engine() -> Result<()> {
     let labels = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: any, labels: {patched: \"yes\"}}\n";
     let patches = [
         json!({"target": {"kind": "Deployment"}, "patch": "- {op: replace, path: /spec/replicas, value: 9}"}),
@@ -202,10 +205,10 @@ pub(crate) fn patches_over_all_ways_of_rendering() -> Result<()> {
     for mut case in
         [manifests_only, Case::read("overlays")?.kustomize("production"), Case::read("library")?.helm("", |_| {})]
     {
-        let before = manifests(&case.render(&programs()?).map_err(words)?);
+        let before = manifests(&case.render(&programs()?).map_err(to_error)?);
         case.input.patches =
-            patches.iter().map(|one| Arc::new(Patch::new("drover.yaml", 1, "spec.patches", one.clone()))).collect();
-        let after = manifests(&case.render(&programs()?).map_err(words)?);
+            patches.iter().map(|item| Arc::new(Patch::new("drover.yaml", 1, "spec.patches", item.clone()))).collect();
+        let after = manifests(&case.render(&programs()?).map_err(to_error)?);
         ensure!(before.len() == after.len());
         for (mut before, after) in before.into_iter().zip(after) {
             if before["kind"] == "Deployment" {
@@ -222,10 +225,10 @@ pub(crate) fn early_variables_are_bound_before_rendering() -> Result<()> {
     let text = |text: &str| Value::Text(text.into());
     let early = Variables([("greeting".to_owned(), text("hi")), ("n".to_owned(), text("3"))].into());
     let mut case = Case::read("overlays")?.kustomize("base");
-    let unbound = manifests(&case.render(&programs()?).map_err(words)?);
+    let unbound = manifests(&case.render(&programs()?).map_err(to_error)?);
     case.input.early = early.clone();
-    let bound = manifests(&case.render(&programs()?).map_err(words)?);
-    let config = |all: &[Json]| all.iter().find(|one| one["kind"] == "ConfigMap").cloned().unwrap_or_default();
+    let bound = manifests(&case.render(&programs()?).map_err(to_error)?);
+    let config = |all: &[Json]| all.iter().find(|item| item["kind"] == "ConfigMap").cloned().unwrap_or_default();
     ensure!(config(&bound)["data"]["message"] == "hi", "{:#}", config(&bound));
     ensure!(config(&bound)["data"]["app.properties"].as_str().is_some_and(|text| text.contains("${not.bound}")));
     ensure!(config(&bound)["metadata"]["name"] != config(&unbound)["metadata"]["name"], "the hash is over the content");
@@ -238,17 +241,17 @@ pub(crate) fn early_variables_are_bound_before_rendering() -> Result<()> {
     if let How::Helm(helm) = &mut case.input.how {
         helm.values_files = vec!["v.yaml".into()];
     }
-    let object = manifests(&case.render(&programs()?).map_err(words)?);
+    let object = manifests(&case.render(&programs()?).map_err(to_error)?);
     ensure!(object[0]["data"] == json!({"k0": "hi ${other}", "k1": "hi ${other}", "k2": "hi ${other}"}), "{object:?}");
     Ok(())
 }
 
-pub(crate) fn many_renderings_at_once_are_the_same() -> Result<()> {
+pub(crate) fn concurrent_renderings_are_identical() -> Result<()> {
     let case = Case::read("library")?.helm("", |_| {});
     let programs = programs()?;
-    let once = case.render(&programs).map_err(words)?.variant.digest();
+    let once = case.render(&programs).map_err(to_error)?.variant.digest();
     std::thread::scope(|scope| {
-        let runs: Vec<_> = (0..4).map(|_| scope.spawn(|| case.render(&programs).map_err(words))).collect();
+        let runs: Vec<_> = (0..4).map(|_| scope.spawn(|| case.render(&programs).map_err(to_error))).collect();
         runs.into_iter().try_for_each(|run| {
             let rendered = run.join().ok().context("a rendering panicked")??;
             ensure!(rendered.variant.digest() == once);
@@ -257,13 +260,12 @@ pub(crate) fn many_renderings_at_once_are_the_same() -> Result<()> {
     })
 }
 
-/// All the cases as bundles of one source: what the hub works out that they read is all that they
-/// need.
-pub(crate) fn a_tree_of_bundles_as_the_hub_reads_it() -> Result<()> {
-    let place = tempfile::tempdir()?;
+/// Loads all fixtures as bundles of one source, to check that the hub finds every file that they need.
+pub(crate) fn finds_all_input_files_of_a_source() -> Result<()> {
+    let temporary = tempfile::tempdir()?;
     run({
         let mut copy = Command::new("cp");
-        copy.arg("-r").arg(folder(".").join(".")).arg(place.path());
+        copy.arg("-r").arg(folder(".").join(".")).arg(temporary.path());
         copy
     })?;
     let mut declarations =
@@ -283,12 +285,12 @@ pub(crate) fn a_tree_of_bundles_as_the_hub_reads_it() -> Result<()> {
              targets: [{{selector: {{}}}}]}}\n"
         ));
     }
-    std::fs::write(place.path().join("drover.yaml"), declarations)?;
+    std::fs::write(temporary.path().join("drover.yaml"), declarations)?;
     let renderer = Renderer { programs: Arc::new(programs()?), ..Renderer::default() };
-    let tree = Offline::load(place.path(), &Role::default(), &renderer)?;
-    let defects: Vec<String> = tree.lint().iter().filter(|one| !one.note).map(ToString::to_string).collect();
+    let tree = Offline::load(temporary.path(), &Role::default(), &renderer)?;
+    let defects: Vec<String> = tree.lint().iter().filter(|item| !item.note).map(ToString::to_string).collect();
     ensure!(defects.is_empty(), "{}", defects.join("\n"));
-    ensure!(tree.lint().iter().any(|one| one.note && one.message.contains("test of the chart")), "tests are listed");
+    ensure!(tree.lint().iter().any(|item| item.note && item.message.contains("test of the chart")), "tests are listed");
     for (name, _, objects) in bundles {
         let found = tree.render(name, "c1")?.len();
         ensure!(found == objects, "{name} has {found} objects, not {objects}");

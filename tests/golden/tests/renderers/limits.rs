@@ -1,4 +1,4 @@
-//! Input that is far too large.
+//! Tests the size limits on input and output, and cancellation.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -6,35 +6,35 @@ use anyhow::{Result, bail, ensure};
 use hub_render::exec::Limits;
 
 use crate::bad_kustomizations::bomb;
-use crate::case::{Case, programs, within};
+use crate::case::{Case, programs, programs_with};
 
-pub(crate) fn a_document_of_100_megabytes() -> Result<()> {
+pub(crate) fn rejects_oversized_output() -> Result<()> {
     let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: x}\ndata: {a: {{ repeat 100000000 \"x\" }}}\n";
-    let programs = within(Limits { memory_bytes: 1 << 33, ..Limits::default() })?;
-    Case::template(text).is_held(&programs, "app", 0, "helm printed more than 67108864 bytes")
+    let programs = programs_with(Limits { memory_bytes: 1 << 33, ..Limits::default() })?;
+    Case::template(text).assert_defect(&programs, "app", 0, "helm exceeded the output limit of 67108864 bytes")
 }
 
-pub(crate) fn a_yaml_bomb_in_values() -> Result<()> {
+pub(crate) fn rejects_yaml_bomb_in_values() -> Result<()> {
     let mut case = Case::template("a: b");
     case.files.insert("app/values.yaml".into(), bomb().into_bytes().into());
-    let defect = case.defect(&within(Limits { secs: 20, memory_bytes: 500_000_000, ..Limits::default() })?)?;
+    let defect = case.defect(&programs_with(Limits { secs: 20, memory_bytes: 500_000_000, ..Limits::default() })?)?;
     ensure!(defect.file.starts_with("app"), "{defect}");
     Ok(())
 }
 
-/// It ends long before its minute.
-pub(crate) fn a_chart_that_loops_and_nobody_wants() -> Result<()> {
+/// Cancellation stops Helm long before its timeout.
+pub(crate) fn cancels_unneeded_rendering() -> Result<()> {
     let case = Case::template("{{ range until 100000 }}{{ range until 100000 }}{{ end }}{{ end }}");
-    let (asked, programs) = (AtomicUsize::new(0), programs()?);
-    let is_wanted = || asked.fetch_add(1, Ordering::Relaxed) < 3;
-    let ended = programs.render(&case.listed(), |path| case.files.get(path).cloned(), &is_wanted);
-    let Err(ended) = ended else { bail!("it was rendered") };
-    ensure!(ended.passes && ended.defects[0].message.contains("nobody wants it"), "{ended:?}");
+    let (polls, programs) = (AtomicUsize::new(0), programs()?);
+    let is_wanted = || polls.fetch_add(1, Ordering::Relaxed) < 3;
+    let result = programs.render(&case.listed(), |path| case.files.get(path).cloned(), &is_wanted);
+    let Err(result) = result else { bail!("rendering succeeded") };
+    ensure!(result.passes && result.defects[0].message.contains("was cancelled"), "{result:?}");
     Ok(())
 }
 
-/// The reader of a source gives nothing for what is too large.
-pub(crate) fn a_file_that_is_too_large() -> Result<()> {
+/// The source's reader returns `None` for a file that is too large.
+pub(crate) fn rejects_oversized_file() -> Result<()> {
     let case = Case::template("a: b");
     let read = |path: &str| (!path.ends_with("a.yaml")).then(|| case.files[path].clone());
     let defects = programs()?.render(&case.listed(), read, &|| true);

@@ -78,7 +78,7 @@ pub(crate) fn pins_chart_dependencies() -> Result<()> {
     fixture.has("d1", "2.0.0")?;
     write(&fixture.served, "inner/values.yaml", "republished: true")?;
     fixture.publish("2.0.0")?;
-    check(&fixture.source, "defect has other bytes than drover.lock pins")?;
+    check(&fixture.source, "defect does not match the digest in drover.lock")?;
     write(&fixture.source, "app/Chart.yaml", "broken: [")?;
     ensure!(fixture.lock(false)?.is_empty(), "a syntax error must not drop pins");
     Ok(())
@@ -165,7 +165,7 @@ pub(crate) fn parses_base_urls() -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn a_hub_refuses_dependencies_on_its_own_machine() -> Result<()> {
+pub(crate) fn hub_rejects_loopback_dependencies() -> Result<()> {
     let fixture = Fixture::new()?;
     fixture.depend_on(&["1.0.0"])?;
     fixture.lock(false)?;

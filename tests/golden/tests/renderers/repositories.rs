@@ -47,30 +47,31 @@ pub(crate) fn renderer() -> Result<Renderer> {
 pub(crate) fn check(source: &Path, expected: &str) -> Result<()> {
     let tree = Offline::load(source, &Role::default(), &renderer()?)?;
     let (mut unexpected, mut selected) = (tree.lint(), ("app", "one"));
-    let lint: String = unexpected.iter().map(|one| one.to_string() + "\n").collect();
+    let lint: String = unexpected.iter().map(|item| item.to_string() + "\n").collect();
     for line in expected.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let context = || format!("`{line}` failed; lint reported:\n{lint}");
         match line.split_once(' ').with_context(context)? {
-            (word @ ("defect" | "note"), text) => {
-                let matches = |one: &Defect| {
-                    one.note == (word == "note") && one.to_string().replacen(&format!(" {word}:"), "", 1).contains(text)
+            (keyword @ ("defect" | "note"), text) => {
+                let matches = |item: &Defect| {
+                    item.note == (keyword == "note")
+                        && item.to_string().replacen(&format!(" {keyword}:"), "", 1).contains(text)
                 };
                 unexpected.remove(unexpected.iter().position(matches).with_context(context)?);
             }
             ("render", names) => selected = names.split_once(' ').with_context(context)?,
-            (word, rest) => check_output(&tree, selected, word, rest).with_context(context)?,
+            (keyword, rest) => check_output(&tree, selected, keyword, rest).with_context(context)?,
         }
     }
     ensure!(unexpected.is_empty(), "unexpected: {unexpected:#?}");
     Ok(())
 }
 
-fn check_output(tree: &Offline, (bundle, cluster): (&str, &str), word: &str, rest: &str) -> Result<()> {
+fn check_output(tree: &Offline, (bundle, cluster): (&str, &str), keyword: &str, rest: &str) -> Result<()> {
     let objects = tree.render(bundle, cluster)?;
     let (id, field) = rest.split_once(' ').unwrap_or((rest, ""));
     let (kind, name) = id.split_once('/').unwrap_or_default();
-    let object = objects.iter().find(|one| one["kind"] == kind && one["metadata"]["name"] == name);
-    match word {
+    let object = objects.iter().find(|item| item["kind"] == kind && item["metadata"]["name"] == name);
+    match keyword {
         "absent" => ensure!(object.is_none(), "it exists"),
         "object" => check_field(object.context("it does not exist")?, field)?,
         "setting" => {
@@ -127,7 +128,7 @@ pub(crate) fn helm_charts_equal_kustomize() -> Result<()> {
     kustomize.args(["build", "--enable-helm", "--helm-command"]).arg(tools::program(Program::Helm)?);
     let output = kustomize.arg(source.join("app")).output()?;
     let expected: Vec<Json> =
-        hub_core::source::yaml::read(&output.stdout)?.iter().map(|one| one.root.to_json()).collect();
+        hub_core::source::yaml::read(&output.stdout)?.iter().map(|item| item.root.to_json()).collect();
     let found = Offline::load(&source, &Role::default(), &renderer()?)?.render("app", "one")?;
     ensure!(found == expected, "{found:?}\n{output:?}");
     Ok(())

@@ -89,7 +89,7 @@ impl Walk<'_> {
         self.reader.pinned_chart(&origin).ok_or_else(unpinned)
     }
 
-    /// The layers of values, lowest first.
+    /// The layers of values, from lowest to highest precedence.
     fn chart_values(&mut self, folder: &str, entry: &Node) -> Result<Vec<Map<String, Json>>, String> {
         let mut read = |path: &str| {
             self.reader.values(folder, path).ok_or("a values file is not in the source; commit it, or correct its path")

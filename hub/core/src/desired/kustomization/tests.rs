@@ -1,4 +1,4 @@
-//! What kustomizations read, and what is refused with its line.
+//! Tests which files a kustomization reads, and the location of its defects.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -38,7 +38,7 @@ fn defects(root: &str, files: &[(&str, &str)]) -> Vec<String> {
 }
 
 #[test]
-fn an_overlay_reads_its_bases_and_nothing_else() {
+fn overlay_reads_only_referenced_files() {
     let files = [
         ("base/kustomization.yaml", "resources: [a.yaml, ../shared]\n"),
         ("base/a.yaml", "a"),
@@ -72,7 +72,7 @@ fn an_overlay_reads_its_bases_and_nothing_else() {
 }
 
 #[test]
-fn what_was_not_read_is_asked_for() {
+fn requests_unread_files() {
     let mut snapshot = snapshot(&[("k/kustomization.yaml", "resources: [../b]"), ("b/kustomization.yaml", "")]);
     snapshot.files.get_mut("b/kustomization.yaml").unwrap().bytes = None;
     let listed = Listed::default();
@@ -85,7 +85,7 @@ fn what_was_not_read_is_asked_for() {
 }
 
 #[test]
-fn unpinned_remote_bases_are_refused_with_their_line() {
+fn rejects_unpinned_remote_bases() {
     for remote in [
         "https://github.com/org/repo//base?ref=v1",
         "github.com/org/repo/base",
@@ -100,14 +100,14 @@ fn unpinned_remote_bases_are_refused_with_their_line() {
 }
 
 #[test]
-fn cycles_are_named() {
+fn reports_cycles() {
     let files = [
         ("a/kustomization.yaml", "resources:\n- ../b\n"),
         ("b/kustomization.yaml", "resources:\n- x.yaml\n- ../a\n"),
         ("b/x.yaml", "x"),
     ];
-    assert_eq!(defects("a", &files), ["b/kustomization.yaml:3: defect: kustomizations go in a circle: a → b → a"]);
-    // Twice is no circle.
+    assert_eq!(defects("a", &files), ["b/kustomization.yaml:3: defect: kustomization cycle: a → b → a"]);
+    // A base that is included twice is not a cycle.
     let diamond = [
         ("a/kustomization.yaml", "resources: [../b, ../c]"),
         ("b/kustomization.yaml", "resources: [../d]"),
@@ -118,13 +118,13 @@ fn cycles_are_named() {
 }
 
 #[test]
-fn exec_plugins_and_missing_charts_are_refused() {
+fn rejects_exec_plugins_and_missing_charts() {
     let plugin = "apiVersion: x/v1\nkind: X\nmetadata:\n  name: x\n  annotations:\n    \
                   config.kubernetes.io/function: |\n      exec: {path: ./run}\n";
     let files = [("k/kustomization.yaml", "generators:\n- g.yaml\n"), ("k/g.yaml", plugin)];
     assert_eq!(
         defects("k", &files),
-        ["k/g.yaml:1: defect: would run a program or a container, which is not carried out"]
+        ["k/g.yaml:1: defect: the plugin would run a program or container, which Drover does not allow"]
     );
     let inline = format!("transformers:\n- |\n  {}\n", plugin.replace('\n', "\n  "));
     assert_eq!(defects("k", &[("k/kustomization.yaml", &inline)]).len(), 1);
@@ -134,10 +134,10 @@ fn exec_plugins_and_missing_charts_are_refused() {
 }
 
 #[test]
-fn what_is_missing_or_elsewhere_has_a_line() {
-    for (entry, says) in [
+fn reports_line_of_invalid_references() {
+    for (entry, expected) in [
         ("none.yaml", "does not exist"),
-        ("../../out", "leads out of the source"),
+        ("../../out", "is outside the source"),
         ("link.yaml", "symbolic link"),
         ("linked/x.yaml", "symbolic link"),
         ("module/x", "submodule"),
@@ -153,24 +153,24 @@ fn what_is_missing_or_elsewhere_has_a_line() {
         ];
         let found = defects("k", &files);
         assert_eq!(found.len(), 1, "{entry}: {found:?}");
-        assert!(found[0].starts_with("k/kustomization.yaml:2: defect: ") && found[0].contains(says), "{found:?}");
+        assert!(found[0].starts_with("k/kustomization.yaml:2: defect: ") && found[0].contains(expected), "{found:?}");
     }
     let crds = [("k/kustomization.yaml", "crds: [d]\n"), ("k/d/x", "x")];
-    assert!(defects("k", &crds)[0].contains("is a folder, and a file is asked for"));
+    assert!(defects("k", &crds)[0].contains("is a folder, but this field needs a file"));
     let twice = [("k/kustomization.yaml", "{}"), ("k/Kustomization", "{}")];
-    assert!(defects("k", &twice)[0].contains("takes only one"));
+    assert!(defects("k", &twice)[0].contains("accepts only one"));
     assert!(defects("k", &[("k/kustomization.yaml", "a: [")])[0].starts_with("k/kustomization.yaml:1: defect: "));
 }
 
-/// What each folder takes of the stack is taken again by the one below.
+/// Each nested base uses stack space.
 #[test]
-fn a_chain_of_bases_ends_at_its_limit() {
+fn limits_base_depth() {
     let file = |at: usize| (format!("k{at}/kustomization.yaml"), format!("resources:\n- ../k{}\n", at + 1));
     let files: Vec<(String, String)> = (0..990).map(file).collect();
     let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (&**path, &**text)).collect();
     assert_eq!(
         defects("k0", &files),
-        ["k63/kustomization.yaml:2: defect: k64 is a base of bases, more than 64 deep; flatten them"]
+        ["k63/kustomization.yaml:2: defect: base k64 is nested more than 64 deep; flatten the bases"]
     );
     let last = [&files[926..989], &[("k989/kustomization.yaml", "resources: []")]].concat();
     assert_eq!(defects("k926", &last), [] as [&str; 0]);

@@ -1,4 +1,4 @@
-//! Quantities and spans as Kubernetes writes them: `25%` or an integer, `10m`, `1h30m`.
+//! Amounts (`25%` or an integer) and durations (`10m`, `1h30m`) in Kubernetes notation.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -7,21 +7,20 @@ use proto_model::time::{UNITS, parse_declared_duration};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// An integer, or a share of something in percent.
+/// An integer or a percentage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Amount {
-    /// A share, 0 to 100.
+    /// 0 to 100.
     Percent(u32),
-    /// A number.
     Count(u64),
 }
 
 impl Amount {
-    /// The number that this is of `total`; shares round down.
+    /// Resolves the amount against `total`. Percentages round down.
     #[must_use]
     pub fn of(self, total: u64) -> u64 {
         match self {
-            // In 128 bits nothing overflows, and the share never exceeds the total.
+            // The product cannot overflow 128 bits, and the result never exceeds `total`.
             Self::Percent(percent) => {
                 u64::try_from(u128::from(total) * u128::from(percent.min(100)) / 100).unwrap_or(total)
             }
@@ -101,22 +100,19 @@ impl JsonSchema for Amount {
     }
 }
 
-/// A span of time, in whole seconds.
+/// A duration in whole seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span {
-    /// Its length.
     pub secs: u64,
 }
 
 impl Span {
-    /// A span of whole minutes.
     #[must_use]
     pub const fn minutes(minutes: u64) -> Self {
         Self { secs: minutes * 60 }
     }
 
-    /// Reads `10m`, `1h30m` or `0`; units are `d`, `h`, `m` and `s`, each at most once and in
-    /// this order.
+    /// Parses `10m`, `1h30m` or `0`. The units are `d`, `h`, `m` and `s`, each at most once and in that order.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         parse_declared_duration(text).map(|secs| Self { secs })
@@ -174,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_read_as_they_are_written() {
+    fn parses_and_formats_durations() {
         for (text, secs) in [("10m", 600), ("1h30m", 5_400), ("0", 0), ("0s", 0), ("2d", 172_800)] {
             assert_eq!(Span::parse(text), Some(Span { secs }), "{text}");
         }
@@ -185,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_round_down() {
+    fn percentages_round_down() {
         assert_eq!(Amount::Percent(10).of(19), 1);
         assert_eq!(Amount::Percent(100).of(u64::MAX), u64::MAX);
         assert_eq!(Amount::Count(7).of(3), 7);

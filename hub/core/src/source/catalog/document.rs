@@ -1,4 +1,4 @@
-//! One document: its header first, so that what is wrong can be named, then its own type.
+//! Parses and validates one declaration. The header is read first, so that errors in the spec can name the declaration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,13 +7,12 @@ use proto_model::{limits, name};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::validate::{self, Finding};
 use super::spec::{BundleSpec, ClusterSpec, HealthCheckSpec, RolloutPolicySpec, SourceSpec, VariableSetSpec};
+use super::validate::{self, Finding};
 use super::{API_VERSION, Declared};
 use crate::source::selector::check_label;
 use crate::source::yaml::{Data, Document, Key, Node, from_node, unknown};
 
-/// What kind of thing a document declares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Cluster,
@@ -33,22 +32,21 @@ const KINDS: [(&str, Kind); 6] = [
     ("Source", Kind::Source),
 ];
 
-/// A document that was read. It knows neither its source nor its file: equal content is read once.
+/// A parsed document. It records neither source nor file, so that identical content is parsed only once.
 #[derive(Debug)]
 pub(super) struct Read {
     pub(super) line: u32,
-    /// Kind and name, where they can be told.
+    /// Kind and name, if they could be read.
     pub(super) kind: Option<Kind>,
     pub(super) name: Option<String>,
-    /// `spec.path` of a bundle, where it can be told.
+    /// A bundle's `spec.path`, if it could be read.
     pub(super) path: Option<String>,
-    /// What is wrong or worth knowing.
     pub(super) findings: Vec<Finding>,
-    /// What it declares; `None` where something is wrong.
+    /// `None` if the document has a defect.
     pub(super) item: Option<Item>,
 }
 
-/// What a document declares. Source and file are filled in later.
+/// A valid declaration. Its source and file are filled in later.
 #[derive(Clone, Debug)]
 pub(super) enum Item {
     Cluster(Arc<Declared<ClusterSpec>>),
@@ -65,17 +63,17 @@ struct Metadata {
     name: String,
     #[serde(default)]
     labels: BTreeMap<String, String>,
-    // Read, so that wrong ones are found; nothing is done with them.
+    // Parsed only to validate them.
     #[serde(default)]
     #[allow(dead_code, reason = "annotations are for people and tools")]
     annotations: BTreeMap<String, String>,
 }
 
-/// Reads a document that is not empty.
+/// Parses a non-empty document.
 pub(super) fn read(document: &Document) -> Read {
     let root = &document.root;
     let kind_text = root.get("kind").and_then(Node::text);
-    let mut read = Read {
+    let mut parsed = Read {
         line: document.line,
         kind: KINDS.iter().find(|(name, _)| Some(*name) == kind_text).map(|(_, kind)| *kind),
         name: root
@@ -87,31 +85,34 @@ pub(super) fn read(document: &Document) -> Read {
         findings: Vec::new(),
         item: None,
     };
-    if let Err(finding) = header(root, kind_text, &mut read) {
-        read.findings.push(finding);
+    if let Err(finding) = header(root, kind_text, &mut parsed) {
+        parsed.findings.push(finding);
     }
-    if read.findings.iter().any(|finding| finding.is_defect()) {
-        read.item = None;
+    if parsed.findings.iter().any(|finding| finding.is_defect()) {
+        parsed.item = None;
     }
-    read
+    parsed
 }
 
-fn header(root: &Node, kind: Option<&str>, read: &mut Read) -> Result<(), Finding> {
+fn header(root: &Node, kind: Option<&str>, parsed: &mut Read) -> Result<(), Finding> {
     let Data::Map(entries) = &root.data else {
-        return Err(Finding::defect(root.line, "is not a declaration: expected a map"));
+        return Err(Finding::defect(
+            root.line,
+            "the document is not a declaration: expected a map with apiVersion, kind and metadata",
+        ));
     };
     let at = |path: &str| root.line_at(path.split('.'));
     match root.get("apiVersion").and_then(Node::text) {
         Some(API_VERSION) => {}
         found => {
             let message = format!(
-                "apiVersion is {}, not {API_VERSION}; manifests belong in another file",
+                "apiVersion is {}, expected {API_VERSION}; put Kubernetes manifests in a separate file",
                 found.unwrap_or("missing")
             );
             return Err(Finding::defect(at("apiVersion"), message));
         }
     }
-    let Some(found) = read.kind else {
+    let Some(found) = parsed.kind else {
         let known: Vec<&str> = KINDS.iter().map(|(name, _)| *name).collect();
         return Err(Finding::defect(at("kind"), unknown("kind", kind.unwrap_or_default(), &known)));
     };
@@ -124,35 +125,35 @@ fn header(root: &Node, kind: Option<&str>, read: &mut Read) -> Result<(), Findin
     let metadata = metadata(root, found)?;
     let empty = Node { line: root.line, data: Data::Map(Vec::new()) };
     let spec = root.get("spec").unwrap_or(&empty);
-    read.item = Some(match found {
+    parsed.item = Some(match found {
         Kind::Cluster => {
             let item = declared::<ClusterSpec>(root, spec, metadata)?;
-            validate::cluster(&item, &mut read.findings);
+            validate::cluster(&item, &mut parsed.findings);
             Item::Cluster(item.into())
         }
         Kind::VariableSet => {
             let item = declared::<VariableSetSpec>(root, spec, metadata)?;
-            validate::variable_set(&item, &mut read.findings);
+            validate::variable_set(&item, &mut parsed.findings);
             Item::VariableSet(item.into())
         }
         Kind::Bundle => {
             let item = declared::<BundleSpec>(root, &expand_variables(spec.clone()), metadata)?;
-            validate::bundle(&item, &mut read.findings);
+            validate::bundle(&item, &mut parsed.findings);
             Item::Bundle(item.into())
         }
         Kind::RolloutPolicy => {
             let item = declared::<RolloutPolicySpec>(root, spec, metadata)?;
-            validate::policy(&item, &mut read.findings);
+            validate::policy(&item, &mut parsed.findings);
             Item::RolloutPolicy(item.into())
         }
         Kind::HealthCheck => {
             let item = declared::<HealthCheckSpec>(root, spec, metadata)?;
-            validate::health_check(&item, &mut read.findings);
+            validate::health_check(&item, &mut parsed.findings);
             Item::HealthCheck(item.into())
         }
         Kind::Source => {
             let item = declared::<SourceSpec>(root, spec, metadata)?;
-            validate::source(&item, &mut read.findings);
+            validate::source(&item, &mut parsed.findings);
             Item::Source(item.into())
         }
     });
@@ -172,7 +173,7 @@ fn expand_variables(mut spec: Node) -> Node {
 
 fn metadata(root: &Node, kind: Kind) -> Result<Metadata, Finding> {
     let Some(node) = root.get("metadata") else {
-        return Err(Finding::defect(root.line, "has no metadata; it needs metadata.name"));
+        return Err(Finding::defect(root.line, "the declaration has no metadata; set metadata.name"));
     };
     let metadata: Metadata = from_node(node).map_err(|error| Finding::defect(error.line, error.message))?;
     let at = |path: [&str; 2]| root.line_at(path);
@@ -186,7 +187,8 @@ fn metadata(root: &Node, kind: Kind) -> Result<Metadata, Finding> {
     };
     checked.map_err(|error| Finding::defect(at(["metadata", "name"]), error.to_string()))?;
     if metadata.labels.len() > limits::CLUSTER_LABELS_MAX {
-        let message = format!("{} labels are more than {}", metadata.labels.len(), limits::CLUSTER_LABELS_MAX);
+        let message =
+            format!("metadata has {} labels; the limit is {}", metadata.labels.len(), limits::CLUSTER_LABELS_MAX);
         return Err(Finding::defect(at(["metadata", "labels"]), message));
     }
     for (key, value) in &metadata.labels {
@@ -197,11 +199,11 @@ fn metadata(root: &Node, kind: Kind) -> Result<Metadata, Finding> {
 }
 
 fn declared<S: DeserializeOwned>(root: &Node, spec: &Node, metadata: Metadata) -> Result<Declared<S>, Finding> {
-    // Aliases write little that means much: what a declaration comes to is kept with every head.
+    // YAML aliases can expand a short document enormously, and the expanded form is stored with every commit.
     let bytes = spec.length();
     if bytes > limits::DECLARATION_BYTES_MAX {
         let message = format!(
-            "comes to {bytes} bytes once its aliases are written out, more than {}; write less",
+            "the declaration is {bytes} bytes after expanding YAML aliases; the limit is {}",
             limits::DECLARATION_BYTES_MAX
         );
         return Err(Finding::defect(root.line, message));
@@ -219,7 +221,7 @@ fn declared<S: DeserializeOwned>(root: &Node, spec: &Node, metadata: Metadata) -
     })
 }
 
-/// The lines of fields down to some depth below `spec`: what defects point at.
+/// Records the line of each field down to `depth` levels, so that defects can point to it.
 fn collect_lines(node: &Node, path: &str, depth: usize, lines: &mut BTreeMap<String, u32>) {
     let Some(depth) = depth.checked_sub(1) else {
         return;
@@ -229,7 +231,7 @@ fn collect_lines(node: &Node, path: &str, depth: usize, lines: &mut BTreeMap<Str
             for (key, value) in entries {
                 let path = format!("{path}.{}", key.written);
                 lines.insert(path.clone(), key.line);
-                // What is free in form is no field of ours.
+                // These hold free-form content, not fields of the declaration.
                 let depth = if matches!(&*key.written, "values" | "patches") { depth.min(1) } else { depth };
                 collect_lines(value, &path, depth, lines);
             }

@@ -1,4 +1,4 @@
-//! The deletion guard: how much may go at once without an operator's word.
+//! Thresholds of the deletion guard: how much may be deleted at once without an operator's approval.
 
 use std::collections::BTreeSet;
 
@@ -8,46 +8,42 @@ use serde::{Deserialize, Serialize};
 
 use super::amount::Amount;
 
-/// How much may go from a bundle at once. The hub has one, and a policy can only tighten it.
+/// The deletion limits of a bundle. The hub sets them, and a rollout policy can only tighten them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Guard {
-    /// Objects that may go, per bundle and cluster.
+    /// Per bundle and cluster.
     pub max_deleted_objects: Allowance,
-    /// Clusters that may be left with nothing, per bundle.
+    /// Clusters that may lose all objects of the bundle.
     pub max_emptied_clusters: Allowance,
-    /// Kinds of which no object may go: `Kind`, of any group, or `Kind.group`.
+    /// Kinds whose deletion always needs approval: `Kind` (in any group) or `Kind.group`.
     pub protected_kinds: BTreeSet<String>,
 }
 
-/// A share and a number; both hold.
+/// A limit as a percentage, a count or both. Both apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Allowance {
-    /// Share in percent.
     pub percent: Option<u32>,
-    /// Number.
     pub count: Option<u64>,
 }
 
-/// The guard of a policy, as it is written.
+/// Limits on deletions. Exceeding one requires an operator's approval.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct GuardSpec {
-    /// Objects that may go at once, per bundle and cluster: an integer, or a percentage with a
-    /// floor of 5 objects. Left out: the hub's own guard, `10%` by default.
+    /// Maximum number of objects deleted at once, per bundle and cluster: an integer or a percentage. A percentage
+    /// always allows at least 5 objects. Defaults to the hub's limit, normally `10%`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_deleted_objects: Option<Amount>,
-    /// Clusters that may be left without any object of the bundle. Left out: the hub's own guard,
-    /// `0` by default.
+    /// Maximum number of clusters that lose all objects of the bundle. Defaults to the hub's limit, normally `0`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_emptied_clusters: Option<Amount>,
-    /// Kinds of which no object may go, as `Kind` or `Kind.group`, beside those of the hub's own
-    /// guard: Namespace, CustomResourceDefinition and PersistentVolumeClaim by default.
+    /// Kinds whose deletion always needs approval, as `Kind` or `Kind.group`. They are added to the hub's list,
+    /// normally Namespace, CustomResourceDefinition and PersistentVolumeClaim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protected_kinds: Option<BTreeSet<String>>,
 }
 
 impl Default for Guard {
-    /// The hub's own guard where nothing else is said.
     fn default() -> Self {
         Self {
             max_deleted_objects: Allowance { percent: Some(10), count: None },
@@ -60,7 +56,7 @@ impl Default for Guard {
 }
 
 impl Guard {
-    /// This guard, with what a policy adds to it. Nothing becomes looser.
+    /// Combines this guard with a policy's, taking the stricter value of each limit.
     #[must_use]
     pub fn tightened(&self, policy: &GuardSpec) -> Self {
         Self {
@@ -75,8 +71,8 @@ impl Guard {
         }
     }
 
-    /// How many of `total` objects of one bundle in one cluster may go. A percentage has a floor
-    /// of `limits::GUARD_FLOOR_OBJECTS`, a number has none.
+    /// How many of a bundle's `total` objects in one cluster may be deleted. A percentage allows at least
+    /// `limits::GUARD_FLOOR_OBJECTS`; a count has no such floor.
     #[must_use]
     pub fn deletions_allowed(&self, total: u64) -> u64 {
         let share = self.max_deleted_objects.share(total);
@@ -84,14 +80,13 @@ impl Guard {
         smaller(share, self.max_deleted_objects.count).unwrap_or(total)
     }
 
-    /// How many of the `total` clusters that have objects of the bundle may be left with none.
+    /// How many of the `total` clusters that run a bundle may lose all its objects.
     #[must_use]
     pub fn emptied_allowed(&self, total: u64) -> u64 {
         let share = self.max_emptied_clusters.share(total);
         smaller(share, self.max_emptied_clusters.count).unwrap_or(total)
     }
 
-    /// Whether no object of the kind may go.
     #[must_use]
     pub fn protects(&self, kind: &GroupKind) -> bool {
         self.protected_kinds.contains(&kind.kind) || self.protected_kinds.contains(&kind.to_string())
@@ -124,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_policy_only_tightens() {
+    fn policy_can_only_tighten() {
         let hub = Guard::default();
         let loose = hub.tightened(&GuardSpec {
             max_deleted_objects: Some(Amount::Percent(50)),
@@ -144,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_percentage_has_a_floor_and_a_number_has_none() {
+    fn only_percentages_have_a_floor() {
         let hub = Guard::default();
         assert_eq!(hub.deletions_allowed(3), limits::GUARD_FLOOR_OBJECTS);
         assert_eq!(hub.deletions_allowed(99), 9);

@@ -1,20 +1,19 @@
-//! From the files of a snapshot to a catalog: duplicates, the last good form, and what holds
-//! across documents.
+//! Builds a catalog from the files of a snapshot: resolves duplicates, keeps the last valid version of invalid
+//! declarations, and checks references between them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::limits;
 
-use super::validate::{Finding, Weight};
 use super::document::{self, Item, Kind, Read};
 use super::spec::May;
-use super::{Catalog, Declared, Defect, references, full_name, shown};
+use super::validate::{Finding, Weight};
+use super::{Catalog, Declared, Defect, full_name, references, shown};
 use crate::source::tree::{File, Snapshot, is_declaration};
 use crate::source::yaml;
 
-/// What was read of each file, by Git's id of its content: a commit that touches one file of
-/// declarations costs one.
+/// Parsed declaration files by Git blob id, so that a commit parses only the files that it changes.
 #[derive(Debug, Default)]
 pub struct Cache {
     files: BTreeMap<String, Arc<FileRead>>,
@@ -25,30 +24,28 @@ struct FileRead {
     documents: Result<Vec<Read>, yaml::Error>,
 }
 
-/// What a snapshot declares, and what is wrong with it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Parsed {
-    /// The catalog, with the last good form of whatever is defective now.
+    /// Contains the last valid version of each declaration that is now invalid.
     pub catalog: Catalog,
-    /// By file and line.
+    /// Sorted by file and line.
     pub defects: Vec<Defect>,
 }
 
-/// What says that it declares something: a document of a file.
+/// A document that declares a certain kind and name. There may be several for the same one.
 struct Claim<'a> {
     file: &'a str,
     read: &'a Read,
 }
 
-/// Reads the declarations of a snapshot. `last` is the last catalog of the same source: a
-/// document that is defective never replaces what it holds, and where two documents declare the
-/// same, the one that stood there before stays.
+/// Parses the declarations of a snapshot. `last` is the source's previous catalog. It supplies the last valid version
+/// of an invalid document and, among duplicates, decides for the file that had the declaration before.
 #[must_use]
 pub fn parse(snapshot: &Snapshot, source: &str, last: Option<&Catalog>, cache: &mut Cache) -> Parsed {
     parse_within(snapshot, source, None, last, cache)
 }
 
-/// As [`parse`], for a source that may do what the root source says; `None` is the root itself.
+/// Like [`parse`], but enforces the permissions `may`. `None` means the root source.
 #[must_use]
 pub fn parse_within(
     snapshot: &Snapshot,
@@ -58,7 +55,7 @@ pub fn parse_within(
     cache: &mut Cache,
 ) -> Parsed {
     let empty = Catalog::default();
-    let mut state = State {
+    let mut builder = State {
         source,
         last: last.unwrap_or(&empty),
         catalog: Catalog { may: may.cloned(), ..Catalog::default() },
@@ -69,8 +66,12 @@ pub fn parse_within(
     for (path, file) in snapshot.files.iter().filter(|(path, _)| is_declaration(path)) {
         if !snapshot.declares(path) {
             // Removing the opt-in must not remove the declarations of the other files.
-            if declared_in(state.last, path) {
-                state.refuse_file(path, 0, "is not read without a drover.yml at the source's root; rename it to .yaml");
+            if declared_in(builder.last, path) {
+                builder.refuse_file(
+                    path,
+                    0,
+                    ".yml declarations are read only if the source's root has a drover.yml; rename the file to .yaml",
+                );
             }
             continue;
         }
@@ -78,36 +79,36 @@ pub fn parse_within(
             Ok(read) => {
                 used.insert(path.as_str(), (file.id.clone(), read));
             }
-            Err(message) => state.refuse_file(path, 0, &message),
+            Err(message) => builder.refuse_file(path, 0, &message),
         }
     }
     cache.files = used.values().cloned().collect();
-    let mut claims: BTreeMap<(Kind, &str), Vec<Claim<'_>>> = BTreeMap::new();
+    let mut candidates: BTreeMap<(Kind, &str), Vec<Claim<'_>>> = BTreeMap::new();
     for (path, (_, file)) in &used {
         match &file.documents {
-            Err(error) => state.refuse_file(path, error.line, &error.message),
+            Err(error) => builder.refuse_file(path, error.line, &error.message),
             Ok(documents) => {
                 for read in documents {
-                    state.tell(path, read);
+                    builder.tell(path, read);
                     match (read.kind, &read.name) {
                         (Some(kind), Some(name)) => {
-                            claims.entry((kind, name)).or_default().push(Claim { file: path, read });
+                            candidates.entry((kind, name)).or_default().push(Claim { file: path, read });
                         }
-                        _ => state.refuse_document(path, read),
+                        _ => builder.refuse_document(path, read),
                     }
                 }
             }
         }
     }
-    for ((kind, name), claims) in claims {
-        state.settle(kind, name, claims);
+    for ((kind, name), candidates) in candidates {
+        builder.settle(kind, name, candidates);
     }
-    state.keep_unreadable();
-    state.forget_forbidden();
-    references::check(&mut state.catalog, state.last, source, &mut state.defects);
-    state.catalog.variable_sets.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
-    state.catalog.health_checks.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
-    Parsed { catalog: state.catalog, defects: state.defects.into_iter().collect() }
+    builder.keep_unreadable();
+    builder.forget_forbidden();
+    references::check(&mut builder.catalog, builder.last, source, &mut builder.defects);
+    builder.catalog.variable_sets.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
+    builder.catalog.health_checks.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
+    Parsed { catalog: builder.catalog, defects: builder.defects.into_iter().collect() }
 }
 
 fn declared_in(catalog: &Catalog, file: &str) -> bool {
@@ -124,7 +125,9 @@ fn read_file(file: &File, cache: &Cache) -> Result<Arc<FileRead>, String> {
         return Ok(Arc::clone(read));
     }
     if !file.mode.is_file() {
-        return Err("is no file of its own; write the declarations here".into());
+        return Err(
+            "the declaration file is not a regular file; replace the link or submodule with the file itself".into()
+        );
     }
     let max = limits::DECLARATION_BYTES_MAX;
     match &file.bytes {
@@ -133,12 +136,12 @@ fn read_file(file: &File, cache: &Cache) -> Result<Arc<FileRead>, String> {
                 .map(|documents| documents.iter().filter(|one| !one.root.is_null()).map(document::read).collect());
             Ok(Arc::new(FileRead { documents }))
         }
-        Some(_) => Err(format!("is larger than {max} bytes; split it")),
+        Some(_) => Err(format!("the file is larger than {max} bytes; split it")),
         None => {
             let all = limits::DECLARATIONS_BYTES_MAX;
             Err(format!(
-                "is larger than {max} bytes, or one too many of this source's declarations, which may be {all} bytes \
-                 together; split it, or move some to another source"
+                "the file is larger than {max} bytes, or the source's declarations exceed {all} bytes in \
+                     total; split the file, or move declarations to another source"
             ))
         }
     }
@@ -149,7 +152,7 @@ struct State<'a> {
     last: &'a Catalog,
     catalog: Catalog,
     defects: BTreeSet<Defect>,
-    /// Files of which not every document can be told apart, and why.
+    /// Files in which some document could not be identified, with the reason.
     unreadable: BTreeMap<&'a str, Defect>,
 }
 
@@ -165,11 +168,11 @@ impl<'a> State<'a> {
         self.boundary(path, None);
     }
 
-    /// A document of which kind or name cannot be told may be any that stood in its file.
+    /// A document without a readable kind or name could be any declaration that its file had before.
     fn refuse_document(&mut self, path: &'a str, read: &Read) {
         let finding = read.findings.iter().find(|finding| finding.is_defect());
         let line = finding.map_or(read.line, |finding| finding.line);
-        let message = finding.map_or("is defective", |finding| &finding.message).to_owned();
+        let message = finding.map_or("the declaration is invalid", |finding| &finding.message).to_owned();
         let defect = Defect { file: path.into(), line, message, bundle: None, note: false };
         self.unreadable.entry(path).or_insert(defect);
         self.boundary(path, read.path.as_deref());
@@ -181,7 +184,7 @@ impl<'a> State<'a> {
         }
     }
 
-    /// Reports what was found in a document.
+    /// Turns the findings of a document into defects.
     fn tell(&mut self, file: &str, read: &Read) {
         let bundle = match (read.kind, &read.name) {
             (Some(Kind::Bundle), Some(name)) => Some(self.full(name)),
@@ -199,16 +202,16 @@ impl<'a> State<'a> {
         }
     }
 
-    /// Of all documents that declare one thing, takes the one that counts.
-    fn settle(&mut self, kind: Kind, name: &str, claims: Vec<Claim<'a>>) {
+    /// Chooses among the documents that declare the same kind and name.
+    fn settle(&mut self, kind: Kind, name: &str, candidates: Vec<Claim<'a>>) {
         let before = self.last_file(kind, name);
-        let winner = claims.iter().position(|claim| Some(claim.file) == before).unwrap_or(0);
-        let Some(first) = claims.get(winner) else {
+        let winner = candidates.iter().position(|candidate| Some(candidate.file) == before).unwrap_or(0);
+        let Some(first) = candidates.get(winner) else {
             return;
         };
-        for (_, loser) in claims.iter().enumerate().filter(|(at, _)| *at != winner) {
+        for (_, loser) in candidates.iter().enumerate().filter(|(at, _)| *at != winner) {
             let message = format!(
-                "{kind:?} {name} is declared already in {} line {}; rename one of them",
+                "{kind:?} {name} is already declared in {} line {}; rename one of them",
                 first.file, first.read.line
             );
             let line = loser.read.line;
@@ -219,7 +222,7 @@ impl<'a> State<'a> {
         }
         if let Some(message) = self.forbidden(kind, name) {
             self.refuse(kind, name, first, &message);
-            // What was good before it was forbidden is not good now; a bundle is held.
+            // A forbidden declaration does not keep its last valid version, except that a bundle is held.
             if kind == Kind::Bundle {
                 self.keep(kind, name, first, Some(message));
             }
@@ -227,7 +230,8 @@ impl<'a> State<'a> {
         }
         match (&first.read.item, self.max(kind)) {
             (Some(_), Some(max)) => {
-                let message = format!("{kind:?} {name} is one more than {max}, which is the limit; remove some");
+                let message =
+                    format!("{kind:?} {name} exceeds the limit of {max} declarations of this kind; remove some");
                 self.refuse(kind, name, first, &message);
                 self.keep(kind, name, first, Some(message));
             }
@@ -236,24 +240,24 @@ impl<'a> State<'a> {
         }
     }
 
-    /// Why nothing of this kind and name may stand in this source, whatever it says.
+    /// Why this source may not declare this kind and name, regardless of the spec.
     fn forbidden(&self, kind: Kind, name: &str) -> Option<String> {
         match &self.catalog.may {
             Some(may) => may.refuses(kind),
             None if kind == Kind::Source && name == self.source => {
-                Some(format!("{name} is the name of the root source itself; give it another name"))
+                Some(format!("the source name {name} is taken by the root source; choose another name"))
             }
             None => None,
         }
     }
 
-    fn refuse(&mut self, kind: Kind, name: &str, claim: &Claim<'_>, message: &str) {
+    fn refuse(&mut self, kind: Kind, name: &str, candidate: &Claim<'_>, message: &str) {
         let bundle = (kind == Kind::Bundle).then(|| self.full(name));
-        let (file, line, message) = (claim.file.into(), claim.read.line, message.to_owned());
+        let (file, line, message) = (candidate.file.into(), candidate.read.line, message.to_owned());
         self.defects.insert(Defect { file, line, message, bundle, note: false });
     }
 
-    /// The limit of a kind, where it is reached.
+    /// The limit for a kind, if it has been reached.
     fn max(&self, kind: Kind) -> Option<usize> {
         let (found, max) = match kind {
             Kind::Cluster => (self.catalog.clusters.len(), limits::CLUSTERS_MAX),
@@ -278,45 +282,45 @@ impl<'a> State<'a> {
         }
     }
 
-    fn take(&mut self, claim: &Claim<'_>, item: &Item) {
+    fn take(&mut self, candidate: &Claim<'_>, item: &Item) {
         match item {
             Item::Cluster(item) => {
-                let item = self.placed(claim, item);
+                let item = self.placed(candidate, item);
                 self.catalog.clusters.insert(item.name.clone(), item);
             }
             Item::VariableSet(item) => {
-                let item = self.placed(claim, item);
+                let item = self.placed(candidate, item);
                 self.catalog.variable_sets.push(item);
             }
             Item::Bundle(item) => {
-                let item = self.placed(claim, item);
+                let item = self.placed(candidate, item);
                 self.catalog.bundles.insert(item.full_name(), item);
             }
             Item::RolloutPolicy(item) => {
-                let item = self.placed(claim, item);
+                let item = self.placed(candidate, item);
                 self.catalog.policies.insert(item.full_name(), item);
             }
             Item::HealthCheck(item) => {
-                let item = self.placed(claim, item);
+                let item = self.placed(candidate, item);
                 self.catalog.health_checks.push(item);
             }
             Item::Source(item) => {
-                let item = self.placed(claim, item);
+                let item = self.placed(candidate, item);
                 self.catalog.sources.insert(item.name.clone(), item);
             }
         }
     }
 
-    fn placed<S: Clone>(&self, claim: &Claim<'_>, item: &Declared<S>) -> Declared<S> {
+    fn placed<S: Clone>(&self, candidate: &Claim<'_>, item: &Declared<S>) -> Declared<S> {
         let mut item = item.clone();
         item.source = self.source.into();
-        item.file = claim.file.into();
+        item.file = candidate.file.into();
         item
     }
 
-    /// Keeps the last good form of what is defective now; `why` where that is not told by the
-    /// document itself.
-    fn keep(&mut self, kind: Kind, name: &str, claim: &Claim<'_>, why: Option<String>) {
+    /// Keeps the last valid version of a rejected declaration. `why` is given if the reason is not among the document's
+    /// findings.
+    fn keep(&mut self, kind: Kind, name: &str, candidate: &Claim<'_>, why: Option<String>) {
         let full = self.full(name);
         match kind {
             Kind::Cluster => {
@@ -329,13 +333,13 @@ impl<'a> State<'a> {
             }
             Kind::RolloutPolicy => self.keep_policy(&full),
             Kind::Bundle => {
-                let found = claim.read.findings.iter().find(|finding| finding.is_defect());
+                let found = candidate.read.findings.iter().find(|finding| finding.is_defect());
                 let found = found.filter(|_| why.is_none());
-                let line = found.map_or(claim.read.line, |finding| finding.line);
+                let line = found.map_or(candidate.read.line, |finding| finding.line);
                 let why = found.map(|finding| finding.message.clone()).or(why);
-                let why = why.unwrap_or_else(|| "is defective".into());
-                self.hold(full, format!("{}:{line}: {why}", claim.file));
-                self.boundary(claim.file, claim.read.path.as_deref());
+                let why = why.unwrap_or_else(|| "the declaration is invalid".into());
+                self.hold(full, format!("{}:{line}: {why}", candidate.file));
+                self.boundary(candidate.file, candidate.read.path.as_deref());
             }
             Kind::HealthCheck => {
                 let last = self.last.health_checks.iter().find(|item| item.name == name);
@@ -361,7 +365,7 @@ impl<'a> State<'a> {
         self.catalog.held.insert(full, shown(&why, limits::DEFECT_BYTES_MAX));
     }
 
-    /// What was kept may have been good when the source might do more.
+    /// Drops kept declarations that the source is no longer permitted to have.
     fn forget_forbidden(&mut self) {
         let Some(may) = self.catalog.may.clone() else { return };
         let Catalog { clusters, variable_sets, health_checks, policies, sources, .. } = &mut self.catalog;
@@ -373,7 +377,7 @@ impl<'a> State<'a> {
         sources.retain(|_, _| !forbids(Kind::Source));
     }
 
-    /// Keeps whatever stood in files that cannot be read whole, and is declared nowhere now.
+    /// Keeps the previous declarations of unreadable files, unless they are now declared elsewhere.
     fn keep_unreadable(&mut self) {
         let files = std::mem::take(&mut self.unreadable);
         let last = self.last;
@@ -409,7 +413,7 @@ impl<'a> State<'a> {
             if let Some(why) = files.get(&*item.file).filter(|_| !known) {
                 let at = if why.line == 0 { why.file.clone() } else { format!("{}:{}", why.file, why.line) };
                 self.hold(full.clone(), format!("{at}: {}", why.message));
-                // A hold is shown by the defect that names its bundle.
+                // Status finds the reason for a hold through the defect that names the bundle.
                 self.defects.remove(why);
                 self.defects.insert(why.clone().holding(full));
             }
@@ -417,8 +421,8 @@ impl<'a> State<'a> {
     }
 }
 
-/// The directory that a path means, seen from a file: without `.` and `..`, empty for the root.
-/// `None` where it leads out of the source.
+/// Resolves `path` relative to the directory of `file`. The result is empty for the source's root, and `None` outside
+/// the source.
 pub(crate) fn directory(file: &str, path: &str) -> Option<String> {
     if path.starts_with('/') {
         return None;

@@ -1,5 +1,7 @@
-//! Whether what a source declares, and what its bundles render to, keeps within what the root
-//! source lets it do.
+//! Checks a source's declarations and rendered objects against the permissions (`may`) that the root source grants it.
+//!
+//! **Invariant:** permissions are enforced only in this crate: when the catalog is parsed and when goals are computed.
+//! Before a merge, when no cluster is known, `desired::forbidden` checks the renderings instead.
 
 use globset::{Glob, GlobMatcher};
 use proto_model::bind::BindError;
@@ -12,15 +14,15 @@ use super::{Declared, Defect, service_account};
 use crate::desired::VariantMeta;
 use crate::source::kind_scope::{Scope, scope};
 
-/// Where objects lie that name no namespace, and whose bundle names none.
+/// Used when neither an object nor its bundle names a namespace.
 const DEFAULT_NAMESPACE: &str = "default";
 
 impl May {
-    /// Why a kind may not be declared; `None` where it may.
+    /// Why the source may not declare `kind`; `None` if it may.
     pub(super) fn refuses(&self, kind: Kind) -> Option<String> {
         let declarable = match kind {
             Kind::Cluster | Kind::Source => {
-                return Some(format!("a {kind:?} is declared in the root source alone; move the document there"));
+                return Some(format!("a {kind:?} can only be declared in the root source; move the document there"));
             }
             Kind::VariableSet => Declarable::VariableSet,
             Kind::Bundle => Declarable::Bundle,
@@ -35,7 +37,7 @@ impl May {
         })
     }
 
-    /// What a bundle's own document may not say.
+    /// Checks a bundle's declaration.
     pub(super) fn check(&self, item: &Declared<BundleSpec>) -> Vec<Defect> {
         let mut found = Vec::new();
         if let Some(namespace) = item.spec.namespace.as_deref().filter(|one| !self.takes_namespace(one)) {
@@ -46,8 +48,8 @@ impl May {
             helm.and_then(|helm| helm.credentials.as_ref()).filter(|name| !self.credentials.contains(*name))
         {
             let message = format!(
-                "this source may not use credentials {name}: add the name to may.credentials of its Source, or take \
-                 the chart from elsewhere"
+                "this source may not use credentials {name}; add the name to may.credentials of its Source, \
+                     or use a chart that does not need them"
             );
             found.push(item.defect("spec.render.helm.credentials", message));
         }
@@ -57,7 +59,7 @@ impl May {
                 format!("this source may not use credentials {name}; add the name to may.credentials of its Source");
             found.push(item.defect("spec.render.chartCredentials", message));
         }
-        // Where spokes have no more rights than those that they act for, these are rights of others.
+        // Impersonating a service account of another namespace would gain that account's permissions.
         let account = item.spec.service_account.as_ref();
         let account = account.and_then(|text| service_account(text, item.spec.namespace.as_deref()).ok());
         if let Some(account) = account.filter(|one| !self.takes_namespace(&one.namespace)) {
@@ -66,29 +68,29 @@ impl May {
         found
     }
 
-    /// What of a variant's objects, bound to these variables, may not be.
-    ///
-    /// # Errors
-    /// A variable that is part of a name has no value.
+    /// Describes the objects of a variant that the source may not deploy. Fails if a variable in an object's name has
+    /// no value.
     pub(crate) fn problems(&self, meta: &VariantMeta, variables: &Variables) -> Result<Vec<String>, BindError> {
         Ok(meta.identities(variables)?.iter().filter_map(|identity| self.problem(identity)).collect())
     }
 
     fn problem(&self, identity: &Identity) -> Option<String> {
         let kind = &identity.kind;
-        let lies_in_one = match scope(kind) {
+        let is_namespaced = match scope(kind) {
             Some(Scope::Namespaced) => true,
             Some(Scope::Cluster) => false,
-            // A namespace in the manifest of a custom kind proves nothing: it is dropped where the
-            // kind turns out to have none.
+            // `metadata.namespace` proves nothing for a custom kind: it is dropped if the kind is cluster-scoped.
             None => self.namespaced_kinds.contains(&kind.to_string()),
         };
-        if !lies_in_one {
+        if !is_namespaced {
             return (!self.cluster_scoped).then(|| match scope(kind) {
-                Some(_) => format!("{identity}: this source may have no objects of the cluster's own scope"),
+                Some(_) => format!(
+                    "{identity}: this source may not deploy cluster-scoped objects; set may.clusterScoped in its \
+                     Source"
+                ),
                 None => format!(
-                    "{identity}: the hub cannot tell whether {kind} lies in a namespace; add it to \
-                     may.namespacedKinds of the Source, or set may.clusterScoped"
+                    "{identity}: the hub does not know whether {kind} is namespaced; add it to \
+                         may.namespacedKinds of the Source, or set may.clusterScoped"
                 ),
             });
         }
@@ -97,7 +99,7 @@ impl May {
     }
 
     fn takes_namespace(&self, namespace: &str) -> bool {
-        // A glob that is none was refused with the Source; here it matches nothing.
+        // Validation of the Source rejects invalid globs. Here they match nothing.
         let matches = |glob: &String| matcher(glob).is_some_and(|glob| glob.is_match(namespace));
         self.namespaces.as_ref().is_none_or(|globs| globs.iter().any(matches))
     }
@@ -105,7 +107,7 @@ impl May {
     fn wrong_namespace(&self, namespace: &str) -> String {
         let globs = self.namespaces.iter().flatten().map(String::as_str);
         let globs: Vec<&str> = globs.collect();
-        format!("namespace {namespace} is none that this source may use: {}", globs.join(", "))
+        format!("namespace {namespace} is not allowed for this source; may.namespaces allows: {}", globs.join(", "))
     }
 }
 
@@ -132,24 +134,24 @@ mod tests {
     }
 
     #[test]
-    fn objects_lie_in_the_namespaces_that_the_globs_name() {
-        for (namespace, good) in
+    fn allows_only_matching_namespaces() {
+        for (namespace, is_allowed) in
             [("team-a", true), ("team-a-web", true), ("team-ab", false), ("kube-system", false), ("", false)]
         {
-            assert_eq!(problem(&team(), "v1", "ConfigMap", namespace).is_none(), good, "{namespace}");
+            assert_eq!(problem(&team(), "v1", "ConfigMap", namespace).is_none(), is_allowed, "{namespace}");
         }
         assert_eq!(problem(&May::default(), "v1", "ConfigMap", "kube-system"), None);
         let may = May { namespaces: Some(vec!["default".into()]), ..May::default() };
-        assert_eq!(problem(&may, "v1", "ConfigMap", ""), None, "the namespace that it will lie in");
+        assert_eq!(problem(&may, "v1", "ConfigMap", ""), None, "an object without a namespace is in `default`");
     }
 
     #[test]
-    fn what_may_lie_outside_of_namespaces_is_refused() {
+    fn rejects_possibly_cluster_scoped_objects() {
         for (api, kind) in [
             ("v1", "Namespace"),
             ("rbac.authorization.k8s.io/v1", "ClusterRoleBinding"),
             ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
-            // With a namespace of the team's, and yet: nobody here knows the kind.
+            // The scope of this kind is unknown, so an allowed namespace is not enough.
             ("cert-manager.io/v1", "ClusterIssuer"),
         ] {
             assert!(problem(&team(), api, kind, "team-a").is_some(), "{kind}");
@@ -157,11 +159,11 @@ mod tests {
         }
         assert_eq!(problem(&team(), "cert-manager.io/v1", "Certificate", "team-a"), None);
         assert!(problem(&team(), "cert-manager.io/v1", "Certificate", "other").is_some());
-        assert!(problem(&team(), "example.com/v1", "Certificate", "team-a").is_some(), "of another group");
+        assert!(problem(&team(), "example.com/v1", "Certificate", "team-a").is_some(), "same kind in another group");
     }
 
     #[test]
-    fn clusters_that_a_source_does_not_see() {
+    fn restricts_clusters_by_selector() {
         let limit = |text: &str| May { clusters: Some(serde_json::from_str(text).unwrap()), ..May::default() };
         let labels = |team: &str| [("team".to_owned(), team.to_owned())].into();
         let may = limit(r#"{"selector": {"matchLabels": {"team": "a"}}}"#);

@@ -1,4 +1,4 @@
-//! Rollout policies and maintenance windows, as people write them.
+//! The spec types of rollout policies and maintenance windows. Their doc comments are the schema descriptions.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -10,58 +10,57 @@ use super::amount::{Amount, Span};
 use super::guard::GuardSpec;
 use crate::source::selector::Selector;
 
-/// How a release moves across the fleet.
+/// Controls how a release rolls out across the fleet.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RolloutPolicySpec {
-    /// In order; a cluster is in the first wave that it matches. Clusters that match none form an
-    /// implicit last wave. Left out: those of the built-in policy.
-    #[serde(default = "waves")]
+    /// The waves, in order. A cluster belongs to the first wave that it matches; clusters that match none form an
+    /// implicit last wave. Defaults to the waves of the built-in policy.
+    #[serde(default = "default_waves")]
     pub waves: Vec<Wave>,
-    /// Per cluster: from the moment its dependencies are met to Healthy.
-    #[serde(default = "deadline")]
+    /// Time that each cluster has to become Healthy, counted from when its dependencies are met.
+    #[serde(default = "default_deadline")]
     pub deadline: Span,
-    /// Failed clusters tolerated per wave (of the group with `groupBy`).
-    #[serde(default = "none")]
+    /// Number or percentage of failed clusters tolerated per wave, or per group with `groupBy`.
+    #[serde(default = "zero")]
     pub failure_budget: Amount,
-    /// What happens when the budget is spent.
+    /// Action to take when the failure budget is exceeded.
     #[serde(default)]
     pub on_failure: OnFailure,
-    /// What happens with clusters that were silent before they were given the release.
+    /// How to treat clusters that went offline before they were assigned the release.
     #[serde(default)]
     pub offline: Offline,
-    /// The deletion guard. It can only be tighter than the hub's own.
+    /// Limits on deletions. They can only be stricter than the hub's.
     #[serde(default)]
     pub guard: GuardSpec,
 }
 
 impl RolloutPolicySpec {
-    /// The policy of bundles that name none: one cluster, then a tenth of them, then the others.
+    /// The policy for bundles that name none: one cluster, then 10%, then the rest.
     #[must_use]
     pub fn built_in() -> Self {
         Self {
-            waves: waves(),
-            deadline: deadline(),
-            failure_budget: none(),
+            waves: default_waves(),
+            deadline: default_deadline(),
+            failure_budget: zero(),
             on_failure: OnFailure::default(),
             offline: Offline::default(),
             guard: GuardSpec::default(),
         }
     }
 
-    /// Whether nobody said how clusters come one after another.
     #[must_use]
     pub fn has_built_in_waves(&self) -> bool {
-        self.waves == waves()
+        self.waves == default_waves()
     }
 
-    /// Whether all clusters move at once, connected or not, and nothing is waited for: one wave of which nothing is said.
+    /// Whether the policy is a single wave with default settings, which updates all clusters at once, connected or not.
     #[must_use]
     pub fn is_at_once(&self) -> bool {
         self.waves == [Wave::default()]
     }
 
-    /// The same for a bundle that runs nowhere yet: it has nothing to lose.
+    /// Removes all soak times. Used for a bundle's first deployment, which cannot break anything that is running.
     #[must_use]
     pub fn without_soak(mut self) -> Self {
         self.waves.iter_mut().for_each(|wave| wave.soak = Span::default());
@@ -69,33 +68,34 @@ impl RolloutPolicySpec {
     }
 }
 
-/// A group of clusters that may take a release once the wave before is done.
+/// A group of clusters that receives a release after the previous wave has finished.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Wave {
-    /// Its name, for people.
+    /// Display name of the wave.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Which clusters; `{}` means all.
+    /// Selects clusters by label; `{}` matches all.
     #[serde(default)]
     pub selector: Selector,
-    /// At most that many of the clusters that match, chosen stably by name.
+    /// Maximum number or percentage of the matching clusters to include. The choice is stable and based on cluster
+    /// names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub take: Option<Amount>,
-    /// Clusters under way at the same time; at least 1.
-    #[serde(default = "all")]
+    /// Maximum number or percentage of clusters that update at the same time; always at least 1.
+    #[serde(default = "hundred_percent")]
     pub max_concurrent: Amount,
-    /// How long all clusters of the wave must stay Healthy.
+    /// How long all clusters of the wave must stay Healthy before the next wave starts.
     #[serde(default)]
     pub soak: Span,
-    /// Whether an operator must agree before the wave starts.
+    /// Whether an operator must approve the wave before it starts.
     #[serde(default)]
     pub approval: Approval,
-    /// Name of a label: its groups go one after another.
+    /// A cluster label. Clusters are grouped by its value, and the groups update one after another.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group_by: Option<String>,
-    /// When moves may start: `cluster`, for the maintenance of each cluster, or a list of windows.
-    /// Left out: always.
+    /// When updates may start: `cluster` to use each cluster's maintenance windows, or a list of windows. Defaults to
+    /// any time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub windows: Option<Windows>,
 }
@@ -106,7 +106,7 @@ impl Default for Wave {
             name: None,
             selector: Selector::default(),
             take: None,
-            max_concurrent: all(),
+            max_concurrent: hundred_percent(),
             soak: Span::default(),
             approval: Approval::default(),
             group_by: None,
@@ -115,62 +115,61 @@ impl Default for Wave {
     }
 }
 
-/// Whether an operator must agree before a wave starts.
+/// Whether an operator must approve a wave before it starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum Approval {
-    /// No.
+    /// The wave starts automatically.
     #[default]
     None,
-    /// Yes.
+    /// The wave waits for approval.
     Required,
 }
 
-/// What happens when the failure budget is spent.
+/// Action to take when the failure budget is exceeded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum OnFailure {
-    /// No further cluster is given the release.
+    /// Stop assigning the release to further clusters.
     #[default]
     Pause,
-    /// Those that have it go back to their last good variant.
+    /// Roll the updated clusters back to their last good variant.
     Rollback,
-    /// The rollout goes on.
+    /// Continue the rollout.
     Continue,
 }
 
-/// What happens with clusters that were silent before they were given the release.
+/// How to treat clusters that went offline before they were assigned the release.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum Offline {
-    /// The wave waits for them.
+    /// Wait for them to reconnect.
     Wait,
-    /// They are set aside.
+    /// Continue without them.
     #[default]
     Skip,
-    /// They count as failed.
+    /// Count them as failed.
     Fail,
 }
 
-/// A time that comes again and again.
+/// A recurring time window.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Window {
-    /// When it begins: five fields of cron.
+    /// Start of the window, as a cron expression with five fields.
     pub schedule: String,
-    /// How long it lasts.
+    /// How long the window stays open.
     pub duration: Span,
-    /// IANA name of the time zone of the schedule.
+    /// IANA time zone of the schedule, such as `Europe/Berlin`.
     #[serde(default = "utc")]
     pub timezone: String,
 }
 
-/// When moves of a wave may start.
+/// When the updates of a wave may start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Windows {
-    /// In the maintenance of each cluster.
+    /// In each cluster's own maintenance windows.
     Cluster,
-    /// In these.
     Own(Vec<Window>),
 }
 
@@ -220,27 +219,27 @@ impl JsonSchema for Windows {
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
         let window = generator.subschema_for::<Window>();
         json_schema!({
-            "description": "`cluster`, for the maintenance of each cluster, or a list of windows.",
+            "description": "`cluster` to use each cluster's maintenance windows, or a list of windows.",
             "anyOf": [{"const": "cluster"}, {"type": "array", "items": window}],
         })
     }
 }
 
-fn waves() -> Vec<Wave> {
+fn default_waves() -> Vec<Wave> {
     let canary = |take| Wave { take: Some(take), soak: Span::minutes(5), ..Wave::default() };
     let others = Wave { max_concurrent: Amount::Percent(25), ..Wave::default() };
     vec![canary(Amount::Count(1)), canary(Amount::Percent(10)), others]
 }
 
-fn deadline() -> Span {
+fn default_deadline() -> Span {
     Span::minutes(15)
 }
 
-fn none() -> Amount {
+fn zero() -> Amount {
     Amount::Count(0)
 }
 
-fn all() -> Amount {
+fn hundred_percent() -> Amount {
     Amount::Percent(100)
 }
 

@@ -1,4 +1,4 @@
-//! What holds across documents: paths, policies and dependencies that must exist, and former bundles that must not.
+//! Checks references between declarations: paths, policies and dependencies must exist, and replaced bundles must not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,11 +8,11 @@ use super::{Catalog, Declared, Defect, full_name};
 use crate::source::catalog::spec::BundleSpec;
 use crate::source::yaml::unknown;
 
-/// Looks at names, over all defects of a source, up to which the nearest name is told: each defect
-/// costs a look at every bundle.
+/// Budget of name comparisons for "did you mean" suggestions, across all defects of a source. Each suggestion compares
+/// against every bundle.
 const NEAREST_LOOKS_MAX: usize = 1_000_000;
 
-/// Holds the bundles that break a rule. `last` gives their last good form.
+/// Holds the bundles with invalid references, restoring their last valid version from `last`.
 pub(super) fn check(catalog: &mut Catalog, last: &Catalog, source: &str, defects: &mut BTreeSet<Defect>) {
     let known: BTreeSet<&String> = catalog.bundles.keys().chain(catalog.held.keys()).collect();
     let cyclic = circles(&catalog.bundles);
@@ -28,8 +28,8 @@ pub(super) fn check(catalog: &mut Catalog, last: &Catalog, source: &str, defects
         policy(catalog, item, &mut found);
         dependencies(item, source, &known, defects.len(), &mut found);
         replaces(item, &known, &successors, &mut found);
-        if let Some(circle) = cyclic.get(full) {
-            found.push(item.defect("spec.dependsOn", format!("dependencies go in a circle: {circle}")));
+        if let Some(cycle) = cyclic.get(full) {
+            found.push(item.defect("spec.dependsOn", format!("dependency cycle: {cycle}")));
         }
         if let Some(first) = found.iter().find(|defect| !defect.note) {
             held.push((full.clone(), format!("{}:{}: {}", first.file, first.line, first.message)));
@@ -55,7 +55,7 @@ pub(super) fn check(catalog: &mut Catalog, last: &Catalog, source: &str, defects
 
 fn path(item: &Declared<BundleSpec>, found: &mut Vec<Defect>) {
     if directory(&item.file, &item.spec.path).is_none() {
-        let message = format!("path {:?} leads out of the source", item.spec.path);
+        let message = format!("path {:?} is outside the source", item.spec.path);
         found.push(item.defect("spec.path", message));
     }
 }
@@ -70,15 +70,16 @@ fn policy(catalog: &Catalog, item: &Declared<BundleSpec>, found: &mut Vec<Defect
     }
 }
 
-/// Who takes over what former bundles own, by their full names: of several the one that did before.
+/// Maps each replaced bundle to its successor, by full name. If several bundles claim one, the successor in `last`
+/// wins.
 fn successors(catalog: &Catalog, last: &Catalog) -> BTreeMap<String, String> {
-    let olds = |item: &Declared<BundleSpec>| -> Vec<String> {
+    let replaced = |item: &Declared<BundleSpec>| -> Vec<String> {
         item.spec.replaces.iter().map(|old| full_name(&item.source, old)).collect()
     };
     let mut found: BTreeMap<String, (bool, &String)> = BTreeMap::new();
     for (full, item) in &catalog.bundles {
-        let before = last.bundles.get(full).map(olds).unwrap_or_default();
-        for old in olds(item) {
+        let before = last.bundles.get(full).map(replaced).unwrap_or_default();
+        for old in replaced(item) {
             let claim = (!before.contains(&old), full);
             found.entry(old).and_modify(|first| *first = claim.min(*first)).or_insert(claim);
         }
@@ -86,7 +87,7 @@ fn successors(catalog: &Catalog, last: &Catalog) -> BTreeMap<String, String> {
     found.into_iter().map(|(old, (_, full))| (old, full.clone())).collect()
 }
 
-/// A bundle takes over from those that its own source had, and has no more.
+/// A bundle may only replace bundles of its own source that are no longer declared.
 fn replaces(
     item: &Declared<BundleSpec>,
     known: &BTreeSet<&String>,
@@ -98,13 +99,13 @@ fn replaces(
         let old = full_name(&item.source, old);
         let field = format!("spec.replaces.{at}");
         let message = if !old.starts_with(&source) {
-            format!("{old} is a bundle of another source, whose objects are not this one's to take")
+            format!("cannot replace {old}: it belongs to another source")
         } else if old == own {
-            "a bundle cannot replace itself; name what it was called before".to_owned()
+            "a bundle cannot replace itself; list its former name in replaces".to_owned()
         } else if known.contains(&old) {
-            format!("bundle {old} is still declared, and what it owns is its own: remove its declaration")
+            format!("cannot replace bundle {old} while it is still declared; remove its declaration")
         } else if let Some(other) = successors.get(&old).filter(|other| **other != own) {
-            format!("bundle {other} replaces {old} already, and only one of them can have its objects")
+            format!("bundle {other} already replaces {old}; only one bundle can take over its objects")
         } else {
             continue;
         };
@@ -133,8 +134,10 @@ fn dependencies(
             };
             item.defect(&field, message)
         } else {
-            // A bundle of another source may still come.
-            let message = format!("bundle {full} is not known; clusters wait for it until it is there");
+            // Another source may declare the bundle later.
+            let message = format!(
+                "dependency {full} is not declared in this source; clusters wait until its own source provides it"
+            );
             item.defect(&field, message).as_note()
         });
     }

@@ -1,4 +1,4 @@
-//! Values of variables as they stand in declarations.
+//! Variable values in declarations.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -7,10 +7,10 @@ use proto_model::Value;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, de};
 
-/// Under this name a `yaml::Node` gives a scalar in the form that is stored, with its spelling.
+/// The newtype name that makes the YAML deserializer yield a scalar in its stored form, with its original spelling.
 pub const SCALAR: &str = "drover.dev/scalar";
 
-/// A string, number or boolean, in the spelling of its author.
+/// A string, number or boolean that keeps its original spelling, so that `1.10` does not become `1.1`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
 pub struct Scalar(pub Value);
@@ -44,7 +44,7 @@ impl JsonSchema for Scalar {
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({
-            "description": "A string, number or boolean, kept in its spelling.",
+            "description": "A string, number or boolean. Its spelling is preserved, so 1.10 stays 1.10.",
             "type": ["string", "number", "boolean"],
         })
     }

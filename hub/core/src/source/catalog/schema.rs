@@ -1,4 +1,4 @@
-//! JSON Schemas of all kinds, made from the types that read them.
+//! Generates the JSON Schemas of all declaration kinds from their spec types.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,6 @@ use serde_json::{Value as Json, json};
 use super::API_VERSION;
 use super::spec::{BundleSpec, ClusterSpec, HealthCheckSpec, RolloutPolicySpec, SourceSpec, VariableSetSpec};
 
-/// The schema of each kind, by kind.
 #[must_use]
 pub fn schemas() -> BTreeMap<&'static str, Json> {
     [
@@ -32,7 +31,7 @@ fn schema<S: JsonSchema>(kind: &str) -> Json {
         definitions = fields.remove("$defs").unwrap_or_else(|| json!({}));
     }
     let description = spec.get("description").cloned().unwrap_or_default();
-    let texts = json!({"type": "object", "additionalProperties": {"type": "string"}});
+    let string_map = json!({"type": "object", "additionalProperties": {"type": "string"}});
     json!({
         "$schema": dialect,
         "title": kind,
@@ -49,8 +48,8 @@ fn schema<S: JsonSchema>(kind: &str) -> Json {
                 "required": ["name"],
                 "properties": {
                     "name": {"type": "string", "maxLength": 63, "pattern": "^[a-z0-9]([a-z0-9-]*[a-z0-9])?$"},
-                    "labels": texts,
-                    "annotations": texts,
+                    "labels": string_map,
+                    "annotations": string_map,
                 },
             },
             "spec": spec,

@@ -1,4 +1,4 @@
-//! Further sources, as people write them, and what each of them may do.
+//! The spec types of additional sources and their permissions. Their doc comments are the schema descriptions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,48 +8,48 @@ use serde::{Deserialize, Serialize};
 use super::amount::Span;
 use crate::source::selector::Selector;
 
-/// A Git repository that is read beside the root source. It is declared in the root source alone.
+/// An additional Git repository for the hub to read. Only the root source can declare one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct SourceSpec {
-    /// Where it is read from, without user and password. Another one is another history: its head
-    /// is accepted anew.
+    /// URL of the repository, without user name or password. Changing it starts a new history, so the next commit is
+    /// not treated as a rewind.
     pub url: String,
     /// The branch, tag or commit to follow.
-    #[serde(default = "main", rename = "ref")]
+    #[serde(default = "default_ref", rename = "ref")]
     pub reference: String,
-    /// The folder within the repository. Left out: its root.
+    /// The folder to read within the repository. Defaults to its root.
     #[serde(default)]
     pub path: String,
-    /// Name of a folder of the hub's credentials.
+    /// Name of a folder in the hub's credentials directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<String>,
-    /// How often to ask for news. Left out: every minute, give or take. A webhook does not wait for
-    /// it.
+    /// How often to poll for new commits. Defaults to about one minute. A webhook triggers a fetch immediately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub poll: Option<Span>,
-    /// What happens when the ref goes to a commit that does not descend from the one before.
+    /// Action to take when the ref moves to a commit that does not descend from the previous one, as after a force
+    /// push.
     #[serde(default)]
     pub on_rewind: OnRewind,
     /// Whether commits must be signed.
     #[serde(default)]
     pub verify: Verify,
-    /// Public keys that may sign: SSH keys as one line each, OpenPGP keys armored.
+    /// Public keys of the allowed signers: one line for an SSH key, ASCII armor for an OpenPGP key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<String>,
-    /// What it may declare, and where its bundles may go.
+    /// Permissions: the kinds that the source may declare, and the clusters and namespaces that it may deploy to.
     #[serde(default)]
     pub may: May,
 }
 
-/// What happens when the ref goes to a commit that does not descend from the one before.
+/// Action to take when the ref moves to a commit that does not descend from the previous one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum OnRewind {
-    /// It waits until an operator approves it.
+    /// Wait until an operator approves the commit.
     #[default]
     Hold,
-    /// It is followed.
+    /// Accept the commit.
     Follow,
 }
 
@@ -57,65 +57,64 @@ pub enum OnRewind {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum Verify {
-    /// Signatures are not looked at.
+    /// Signatures are not checked.
     #[default]
     Off,
-    /// A head without a good signature by one of the keys is not read.
+    /// Reject a head commit that has no valid signature from one of `keys`.
     Required,
 }
 
-/// What a source may declare, and where its bundles may go.
+/// The permissions of a source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct May {
-    /// Kinds that it may declare.
-    #[serde(default = "declare")]
+    /// Kinds that the source may declare.
+    #[serde(default = "default_declare")]
     pub declare: BTreeSet<Declarable>,
-    /// The clusters that its bundles see; others do not exist for them. Left out: all.
+    /// Clusters that the source's bundles may target; they never match others. Defaults to all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clusters: Option<ClusterLimit>,
-    /// Globs of the namespaces that its objects may lie in. Left out: all.
+    /// Glob patterns of the namespaces that the source may deploy to. Defaults to all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespaces: Option<Vec<String>>,
-    /// Whether its objects may lie in no namespace: namespaces themselves, CRDs, cluster roles,
-    /// and custom kinds of which the hub cannot tell.
+    /// Whether the source may deploy cluster-scoped objects, such as Namespaces, CRDs and ClusterRoles, and custom
+    /// kinds not listed in `namespacedKinds`.
     #[serde(default)]
     pub cluster_scoped: bool,
-    /// Custom kinds that lie in namespaces, as `Kind.group`: the hub knows this of built-in kinds
-    /// alone.
+    /// Custom kinds that are namespaced, as `Kind.group`. The hub knows the scope of built-in kinds only.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub namespaced_kinds: BTreeSet<String>,
-    /// Names of credentials that its bundles may fetch charts with. Whoever writes the source can
-    /// send them to any server, so they should be the source's own.
+    /// Names of the credentials that the source's bundles may use to fetch charts. Anyone who can write to the source
+    /// can send them to any server, so do not share them with other sources.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub credentials: BTreeSet<String>,
 }
 
-/// Kinds that a source may be allowed to declare. Clusters and sources stand in the root source.
+/// Kinds that a source can be permitted to declare. Clusters and Sources belong in the root source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum Declarable {
     /// Bundles.
     Bundle,
-    /// Rollout policies, for its own bundles.
+    /// Rollout policies for the source's own bundles.
     RolloutPolicy,
-    /// Variables of clusters, which count for the bundles of all sources.
+    /// Variable sets, which apply to the bundles of all sources.
     VariableSet,
-    /// Health checks, which count for the bundles of all sources.
+    /// Health checks, which apply to the bundles of all sources.
     HealthCheck,
 }
 
-/// Clusters, by their labels.
+/// Restricts a source to some clusters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ClusterLimit {
-    /// Which clusters; `{}` means all.
+    /// Selects clusters by label; `{}` matches all.
     pub selector: Selector,
 }
 
 impl Default for May {
     fn default() -> Self {
         Self {
-            declare: declare(),
+            declare: default_declare(),
             clusters: None,
             namespaces: None,
             cluster_scoped: false,
@@ -126,17 +125,17 @@ impl Default for May {
 }
 
 impl May {
-    /// Whether a cluster with these labels exists for its bundles.
+    /// Whether the source's bundles may target a cluster with these labels.
     #[must_use]
     pub fn sees(&self, labels: &BTreeMap<String, String>) -> bool {
         self.clusters.as_ref().is_none_or(|limit| limit.selector.matches(labels))
     }
 }
 
-fn main() -> String {
+fn default_ref() -> String {
     "main".into()
 }
 
-fn declare() -> BTreeSet<Declarable> {
+fn default_declare() -> BTreeSet<Declarable> {
     [Declarable::Bundle, Declarable::RolloutPolicy].into()
 }

@@ -1,4 +1,4 @@
-//! Further sources: what they may declare, what of that is kept, and how much.
+//! Tests the permissions of additional sources, and the limits on the size of a source.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use proto_model::{Digest, limits};
 
 use super::*;
-use crate::desired::source_recipes;
+use crate::desired::wanted;
 use crate::source::tree::{File, Mode, Snapshot};
 
 fn snapshot(files: &[(&str, &str)]) -> Snapshot {
@@ -37,7 +37,7 @@ fn words(parsed: &Parsed) -> Vec<String> {
 }
 
 #[test]
-fn a_source_declares_what_it_may_and_nothing_else() {
+fn source_declares_only_permitted_kinds() {
     let all = [
         document("Bundle", "web", "{}"),
         document("RolloutPolicy", "slow", "{}"),
@@ -50,24 +50,27 @@ fn a_source_declares_what_it_may_and_nothing_else() {
     assert_eq!(parsed.catalog.bundles.keys().collect::<Vec<_>>(), ["team/web"]);
     assert_eq!(parsed.catalog.policies.keys().collect::<Vec<_>>(), ["team/slow"]);
     assert!(parsed.catalog.clusters.is_empty() && parsed.catalog.variable_sets.is_empty());
-    assert!(parsed.catalog.sources.is_empty(), "sources have no sources");
+    assert!(parsed.catalog.sources.is_empty(), "only the root source declares sources");
     let found = words(&parsed);
     assert_eq!(found.len(), 3, "{found:?}");
     assert!(found[0].starts_with("drover.yaml:11: defect: this source may not declare a VariableSet"), "{found:?}");
     assert!(
-        found[1].starts_with("drover.yaml:16: defect: a Cluster is declared in the root source alone"),
+        found[1].starts_with("drover.yaml:16: defect: a Cluster can only be declared in the root source"),
         "{found:?}"
     );
-    assert!(found[2].starts_with("drover.yaml:21: defect: a Source is declared in the root source alone"), "{found:?}");
+    assert!(
+        found[2].starts_with("drover.yaml:21: defect: a Source can only be declared in the root source"),
+        "{found:?}"
+    );
 
     let more = of_team(&all, &may(r#"{"declare": ["Bundle", "RolloutPolicy", "VariableSet"]}"#), None);
     assert_eq!(more.catalog.variable_sets.len(), 1);
-    // What was taken away is not kept as what was good last, not even where its file cannot be read.
+    // A kind that is no longer permitted loses its last valid version, even if its file is unreadable.
     for text in [&*all, "oops: ["] {
         let less = of_team(text, &may(r#"{"declare": ["Bundle"]}"#), Some(&more.catalog));
         assert!(less.catalog.variable_sets.is_empty() && less.catalog.policies.is_empty(), "{text}");
     }
-    // Its bundles stay as they are, held, until somebody decides.
+    // Bundles are the exception: they are held unchanged.
     let none = of_team(&all, &may(r#"{"declare": []}"#), Some(&more.catalog));
     assert!(none.catalog.held["team/web"].contains("may not declare a Bundle"), "{:?}", none.catalog.held);
     assert!(none.catalog.bundles.contains_key("team/web"));
@@ -75,7 +78,7 @@ fn a_source_declares_what_it_may_and_nothing_else() {
 }
 
 #[test]
-fn a_bundle_keeps_to_the_namespaces_and_objects_of_its_source() {
+fn bundle_stays_within_source_permissions() {
     let limit = may(r#"{"namespaces": ["team-*"]}"#);
     let text = document("Bundle", "a", "{namespace: team-a}")
         + &document("Bundle", "b", "{namespace: kube-system}")
@@ -84,36 +87,39 @@ fn a_bundle_keeps_to_the_namespaces_and_objects_of_its_source() {
         + &document("Bundle", "e", "{serviceAccount: team-a/deployer}");
     let parsed = of_team(&text, &limit, None);
     assert!(!parsed.catalog.held.contains_key("team/a"));
-    assert!(parsed.catalog.held["team/b"].starts_with("drover.yaml:9: namespace kube-system is none"), "{parsed:?}");
-    assert!(parsed.catalog.held.contains_key("team/c"), "the objects of another source are not its own to take");
+    assert!(
+        parsed.catalog.held["team/b"].starts_with("drover.yaml:9: namespace kube-system is not allowed"),
+        "{parsed:?}"
+    );
+    assert!(parsed.catalog.held.contains_key("team/c"), "must not replace a bundle of another source");
     let held = &parsed.catalog.held["team/d"];
-    assert!(held.contains("namespace kube-system is none"), "the rights of others are not its own to take: {held}");
+    assert!(held.contains("namespace kube-system is not allowed"), "must not impersonate a foreign account: {held}");
     let recipes = wanted(&parsed.catalog, &snapshot(&[]), "1.33".into()).recipes;
     assert_eq!(recipes.keys().collect::<Vec<_>>(), ["team/a", "team/e"]);
 }
 
 #[test]
-fn a_source_fetches_charts_with_the_credentials_that_it_may_use_alone() {
+fn source_uses_only_permitted_chart_credentials() {
     let chart = |credentials: &str| {
         let helm = format!("{{oci: \"oci://r/charts\", chart: web, version: 1.0.0{credentials}}}");
         document("Bundle", "web", &format!("{{render: {{helm: {helm}}}}}"))
     };
-    let why = |text: &str, limit: &str| of_team(text, &may(limit), None).catalog.held.get("team/web").cloned();
-    assert_eq!(why(&chart(""), "{}"), None);
-    assert_eq!(why(&chart(", credentials: charts"), r#"{"credentials": ["charts"]}"#), None);
+    let hold_reason = |text: &str, limit: &str| of_team(text, &may(limit), None).catalog.held.get("team/web").cloned();
+    assert_eq!(hold_reason(&chart(""), "{}"), None);
+    assert_eq!(hold_reason(&chart(", credentials: charts"), r#"{"credentials": ["charts"]}"#), None);
     for limit in ["{}", r#"{"credentials": ["other"]}"#] {
-        let held = why(&chart(", credentials: charts"), limit).unwrap();
+        let held = hold_reason(&chart(", credentials: charts"), limit).unwrap();
         assert!(held.starts_with("drover.yaml:4: this source may not use credentials charts"), "{held}");
         assert!(held.contains("may.credentials"), "{held}");
     }
-    // Where it was allowed before, nothing is fetched with them any more.
+    // Credentials that are no longer permitted are not used for the last valid version either.
     let before = of_team(&chart(", credentials: charts"), &may(r#"{"credentials": ["charts"]}"#), None);
     let after = of_team(&chart(", credentials: charts"), &May::default(), Some(&before.catalog));
     assert!(wanted(&after.catalog, &snapshot(&[]), "1.33".into()).recipes.is_empty());
 }
 
 #[test]
-fn a_defective_source_keeps_its_last_good_form() {
+fn invalid_source_keeps_last_valid_version() {
     let root = |text: &str, last: Option<&Catalog>| {
         parse(&snapshot(&[("drover.yaml", text)]), "main", last, &mut Cache::default())
     };
@@ -123,17 +129,17 @@ fn a_defective_source_keeps_its_last_good_form() {
     assert_eq!((&*spec.reference, spec.poll), ("v1", Some(Span::minutes(5))));
     assert_eq!(Catalog::decode(&good.catalog.encode()).unwrap(), good.catalog);
     for broken in [document("Source", "team", "{url: \"https://me:hunter2@h/team.git\"}"), "oops: [".to_owned()] {
-        let then = root(&broken, Some(&good.catalog));
-        assert_eq!(then.catalog.sources["team"].spec, good.catalog.sources["team"].spec);
-        assert!(!then.defects.is_empty() && !words(&then).concat().contains("hunter2"), "{then:?}");
+        let after = root(&broken, Some(&good.catalog));
+        assert_eq!(after.catalog.sources["team"].spec, good.catalog.sources["team"].spec);
+        assert!(!after.defects.is_empty() && !words(&after).concat().contains("hunter2"), "{after:?}");
     }
-    assert!(root("", Some(&good.catalog)).catalog.sources.is_empty(), "one that was taken away is gone");
+    assert!(root("", Some(&good.catalog)).catalog.sources.is_empty(), "a removed source is dropped");
     let own = root(&document("Source", "main", "{url: \"https://h/x\"}"), None);
-    assert!(own.catalog.sources.is_empty() && words(&own).concat().contains("root source itself"), "{own:?}");
+    assert!(own.catalog.sources.is_empty() && words(&own).concat().contains("taken by the root source"), "{own:?}");
 }
 
 #[test]
-fn more_sources_than_a_hub_follows_are_each_a_defect() {
+fn reports_each_source_over_the_limit() {
     let mut text = String::new();
     for at in 0..limits::SOURCES_MAX + 2 {
         text += &document("Source", &format!("s{at:03}"), "{url: \"https://h/x\"}");
@@ -144,7 +150,7 @@ fn more_sources_than_a_hub_follows_are_each_a_defect() {
     assert!(parsed.defects[0].message.contains(&limits::SOURCES_MAX.to_string()), "{:?}", parsed.defects);
 }
 
-/// A bundle in a folder of its own with a handful of files, and a dependency on the one before.
+/// Each bundle has its own folder with `files` files, and depends on the previous bundle.
 fn monorepo(bundles: usize, files: usize) -> Snapshot {
     let mut all = BTreeMap::new();
     let mut put = |path: String, text: &str| {
@@ -164,21 +170,21 @@ fn monorepo(bundles: usize, files: usize) -> Snapshot {
 }
 
 #[test]
-fn a_repository_of_10_000_bundles_is_read_and_the_next_one_is_a_defect() {
+fn reports_bundle_over_the_limit() {
     let max = limits::BUNDLES_PER_SOURCE_MAX;
     let snapshot = monorepo(max + 1, 1);
     let parsed = parse(&snapshot, "main", None, &mut Cache::default());
     assert_eq!(parsed.catalog.bundles.len(), max);
     let [defect] = parsed.defects.as_slice() else { panic!("{:?}", parsed.defects) };
     assert_eq!(defect.bundle.as_deref(), Some("main/b10000"));
-    assert!(defect.message.contains("one more than 10000") && defect.line == 1, "{defect}");
+    assert!(defect.message.contains("limit of 10000") && defect.line == 1, "{defect}");
     assert!(parsed.catalog.held.contains_key("main/b10000"));
 }
 
 #[test]
-fn the_work_for_a_monorepo_grows_with_its_size_and_no_faster() {
-    // Ten times the bundles in ten times the time, with a margin for a busy machine: what grows
-    // with the square takes a hundred times as long.
+fn parsing_scales_linearly() {
+    // Ten times the bundles should take ten times as long, plus a margin for a busy machine. Quadratic work would take
+    // a hundred times as long.
     let time = |bundles: usize| {
         let snapshot = monorepo(bundles, 9);
         let mut best = Duration::MAX;
@@ -195,7 +201,7 @@ fn the_work_for_a_monorepo_grows_with_its_size_and_no_faster() {
 }
 
 #[test]
-fn a_circle_of_10_000_bundles_and_as_many_misspelled_dependencies_are_told_at_once() {
+fn reports_large_cycle_and_many_unknown_dependencies_quickly() {
     let max = limits::BUNDLES_PER_SOURCE_MAX;
     let all = |on: &dyn Fn(usize) -> String| {
         let documents = (0..max).map(|at| {
@@ -206,19 +212,19 @@ fn a_circle_of_10_000_bundles_and_as_many_misspelled_dependencies_are_told_at_on
         snapshot(&files.iter().map(|(path, text)| (&**path, &**text)).collect::<Vec<_>>())
     };
     let start = Instant::now();
-    let circle = all(&|at| format!("b{:05}", (at + 1) % max));
-    let parsed = parse(&circle, "main", None, &mut Cache::default());
+    let cycle = all(&|at| format!("b{:05}", (at + 1) % max));
+    let parsed = parse(&cycle, "main", None, &mut Cache::default());
     assert_eq!((parsed.catalog.held.len(), parsed.defects.len()), (max, max));
     assert!(parsed.defects.iter().all(|defect| defect.message.len() < 500), "{}", parsed.defects[0]);
     let misspelled = all(&|at| format!("c{at:05}"));
     let parsed = parse(&misspelled, "main", None, &mut Cache::default());
     assert_eq!((parsed.catalog.held.len(), parsed.defects.len()), (max, max));
-    // Seconds where each costs a look at a few, hours where each costs one at all the others.
+    // Linear work takes seconds; quadratic work would take hours.
     assert!(start.elapsed() < Duration::from_secs(60), "{:?}", start.elapsed());
 }
 
 #[test]
-fn bundles_that_all_take_a_whole_repository_are_held_at_a_limit() {
+fn holds_bundles_over_the_scanned_path_limit() {
     let mut files = BTreeMap::new();
     let mut put = |path: String, text: &str| {
         let bytes = Some(Arc::from(text.as_bytes()));

@@ -1,4 +1,4 @@
-//! The kinds that people write, field for field. Their JSON Schemas are made from these types.
+//! The spec types of the declarations. The JSON Schemas are generated from them, with the doc comments as descriptions.
 
 use std::collections::BTreeMap;
 
@@ -12,104 +12,104 @@ use super::scalar::Scalar;
 pub use super::source_spec::*;
 use crate::source::selector::Selector;
 
-/// A cluster of the fleet.
+/// A cluster in the fleet.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ClusterSpec {
-    /// Values of variables in this cluster. They win over all others.
+    /// Variable values for this cluster. They take precedence over all other values.
     #[serde(default)]
     pub variables: BTreeMap<String, Scalar>,
-    /// Times in which waves with `windows: cluster` may start a move here.
+    /// Maintenance windows. Waves with `windows: cluster` start updating this cluster only during one of them.
     #[serde(default)]
     pub maintenance: Vec<Window>,
 }
 
-/// The same variables for many clusters.
+/// Variable values shared by a group of clusters.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct VariableSetSpec {
-    /// Which clusters; `{}` means all.
+    /// Selects clusters by label; `{}` matches all.
     #[serde(default)]
     pub selector: Selector,
-    /// The values.
+    /// Values by variable name.
     #[serde(default)]
     pub variables: BTreeMap<String, Scalar>,
 }
 
-/// A unit of deployment.
+/// A set of Kubernetes objects that are deployed together.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BundleSpec {
-    /// The directory, relative to this file. It ends where another bundle's path begins.
-    #[serde(default = "here")]
+    /// The bundle's directory, relative to this file. Subdirectories that belong to other bundles are excluded.
+    #[serde(default = "current_directory")]
     pub path: String,
-    /// Which files below `path` are manifests.
-    #[serde(default = "manifests")]
+    /// Glob patterns of the manifest files below `path`.
+    #[serde(default = "default_include")]
     pub include: Vec<String>,
-    /// Which of them are not.
+    /// Glob patterns of files to exclude.
     #[serde(default)]
     pub exclude: Vec<String>,
-    /// How to render. Left out: kustomization.yaml means Kustomize, Chart.yaml means Helm, else
-    /// manifests.
+    /// How to render the bundle. By default, a kustomization.yaml selects Kustomize, a Chart.yaml selects Helm, and
+    /// other directories are plain manifests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub render: Option<RenderSpec>,
-    /// For namespaced objects that have none; created if missing.
+    /// Namespace for namespaced objects that do not set one. It is created if missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
-    /// The names that this bundle binds, and no others.
+    /// The variables to substitute. References to other names are left unchanged.
     #[serde(default)]
     #[schemars(with = "BTreeMap<String, VariableForms>")]
     pub variables: BTreeMap<String, VariableSpec>,
-    /// Whether a cluster gets the bundle: the first match decides, no match means no.
+    /// The clusters that get the bundle. The first matching target applies; a cluster that matches none does not get
+    /// the bundle.
     #[serde(default)]
     pub targets: Vec<Target>,
-    /// How a cluster gets it: every match applies, in order.
+    /// Changes for some clusters. Every matching override applies, in order.
     #[serde(default)]
     pub overrides: Vec<Override>,
-    /// Kustomize patches, run after rendering.
+    /// Kustomize patches, applied after rendering.
     #[serde(default)]
     pub patches: Vec<Json>,
-    /// Bundles that come first in each cluster.
+    /// Bundles that must be ready in a cluster before this one is applied there.
     #[serde(default)]
     pub depends_on: Vec<DependsOn>,
-    /// Name of the rollout policy. Left out: the built-in one.
+    /// Name of the RolloutPolicy. Defaults to the policy named `default`, or else the built-in policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<String>,
-    /// What to do when somebody changes an object by hand.
+    /// How to handle changes that others make to the live objects.
     #[serde(default)]
-    #[schemars(with = "DriftWords")]
+    #[schemars(with = "DriftSchema")]
     pub drift: Drift,
-    /// Fields that Drover leaves alone once the object is there.
+    /// Fields that Drover stops managing once the object exists.
     #[serde(default)]
     pub ignore: Vec<Ignore>,
-    /// Whether an object that someone else made may be taken over.
+    /// Whether to take over existing objects that Drover did not create.
     #[serde(default)]
     pub adopt: Adopt,
-    /// What happens to the objects when the bundle, or the cluster's match, goes away.
+    /// What happens to the objects when the bundle is removed or no longer targets a cluster.
     #[serde(default)]
     pub on_removal: OnRemoval,
-    /// Health beyond what Drover knows of built-in kinds.
+    /// Custom health checks, in addition to the built-in ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<HealthSpec>,
-    /// Impersonated by the spoke: `name`, in the bundle's namespace, or `namespace/name`.
+    /// Service account that the spoke impersonates: `namespace/name`, or `name` in the bundle's namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_account: Option<String>,
-    /// Former names of this bundle, of the same source: their objects are handed over rather than deleted.
+    /// Former names of this bundle in the same source. Their objects are transferred to it instead of being deleted.
     #[serde(default)]
     pub replaces: Vec<String>,
-    /// Whether pods restart when a ConfigMap or Secret of the bundle that they use is bound to
-    /// other values.
-    #[serde(default = "yes")]
+    /// Whether to restart pods when variables change a ConfigMap or Secret of the bundle that they use.
+    #[serde(default = "default_true")]
     pub restart_on_change: bool,
     /// A Helm release in the bundle's namespace whose objects are adopted although the release still exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub take_over_helm_release: Option<String>,
-    /// How references to variables are written. Left out: `drover`.
+    /// Syntax of variable references. Defaults to `drover`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub variable_syntax: Option<VariableSyntax>,
 }
 
-/// How references to variables are written.
+/// Syntax of variable references.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum VariableSyntax {
@@ -132,19 +132,19 @@ enum VariableForms {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RenderSpec {
-    /// Plain manifests, whatever else lies in the directory.
+    /// Treat the files as plain manifests, even if the directory has a Chart.yaml or a kustomization.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifests: Option<Nothing>,
-    /// With Helm.
+    /// Render with Helm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub helm: Option<HelmSpec>,
-    /// With Kustomize.
+    /// Render with Kustomize.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kustomize: Option<KustomizeSpec>,
-    /// The Kubernetes version that charts are rendered for.
+    /// Kubernetes version to render charts for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kube_version: Option<String>,
-    /// API versions that charts may find.
+    /// Additional API versions for `.Capabilities.APIVersions` in charts.
     #[serde(default)]
     pub api_versions: Vec<String>,
     /// Names of credentials by repository URL, for chart dependencies and Kustomize's `helmCharts`.
@@ -152,73 +152,74 @@ pub struct RenderSpec {
     pub chart_credentials: BTreeMap<String, String>,
 }
 
-/// `{}`: nothing to set yet.
+/// An empty object: `{}`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Nothing {}
 
-/// How to render with Helm.
+/// Helm settings.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct HelmSpec {
-    /// The chart's directory, relative to the bundle's path; with `repo` or `oci`, its name there.
-    #[serde(default = "here")]
+    /// The chart's directory, relative to the bundle's path. With `repo` or `oci`, the chart's name.
+    #[serde(default = "current_directory")]
     pub chart: String,
-    /// A chart repository, `https://…`, to take the chart from.
+    /// URL of the chart repository (`https://…`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repo: Option<String>,
-    /// A folder of an OCI registry, `oci://…`, to take the chart from.
+    /// URL of the OCI registry path that contains the chart (`oci://…`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oci: Option<String>,
     /// The chart's exact version, with `repo` or `oci`. `drover lock` pins its digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// Name of a folder of credentials, with `repo` or `oci`. A further source may use those that
-    /// `may.credentials` of its Source lists.
+    /// Name of a folder in the hub's credentials directory, for `repo` or `oci`. An additional source may use only
+    /// those listed in its `may.credentials`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<String>,
-    /// Name of the release. Left out: the bundle's name.
+    /// Name of the Helm release. Defaults to the bundle's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release_name: Option<String>,
-    /// Files with values, later ones win.
+    /// Values files, relative to the bundle's path. Later files take precedence.
     #[serde(default)]
     pub values_files: Vec<String>,
-    /// Values that win over those of the files.
+    /// Inline values. They take precedence over `valuesFiles`.
     #[serde(default)]
     pub values: serde_json::Map<String, Json>,
-    /// What `lookup` in a template does.
+    /// How to handle `lookup` calls in templates.
     #[serde(default)]
     pub lookup: Lookup,
 }
 
-/// What `lookup` in a template does.
+/// How to handle `lookup` calls in templates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum Lookup {
-    /// It is a defect.
+    /// Report a defect and hold the bundle.
     Refuse,
-    /// It finds nothing.
+    /// Return an empty result, as `helm template` does.
     #[default]
     Empty,
 }
 
-/// How to render with Kustomize.
+/// Kustomize settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct KustomizeSpec {
     /// The directory of the kustomization, relative to the bundle's path.
-    #[serde(default = "here")]
+    #[serde(default = "current_directory")]
     pub path: String,
 }
 
-/// A name that a bundle binds.
+/// Settings of a variable.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct VariableSpec {
-    /// The value where nothing else gives one.
+    /// Value to use if no Cluster, override or VariableSet sets one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<Scalar>,
-    /// Whether it may be part of a name or namespace. Its change is then a removal.
+    /// Whether the variable may appear in an object's name or namespace. Changing its value then deletes the object
+    /// with the old name.
     #[serde(default)]
     pub identity: bool,
 }
@@ -227,32 +228,32 @@ pub struct VariableSpec {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Target {
-    /// Its name, for people.
+    /// Display name of the target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Which clusters; `{}` means all.
+    /// Selects clusters by label; `{}` matches all.
     pub selector: Selector,
-    /// Another kustomization for these clusters.
+    /// A different kustomization to build for these clusters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kustomize: Option<KustomizeSpec>,
 }
 
-/// What differs in some clusters.
+/// Changes to the bundle for some clusters.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Override {
-    /// Which clusters; `{}` means all.
+    /// Selects clusters by label; `{}` matches all.
     pub selector: Selector,
-    /// Values for Helm.
+    /// Helm values.
     #[serde(default)]
     pub values: serde_json::Map<String, Json>,
-    /// Values of variables.
+    /// Variable values.
     #[serde(default)]
     pub variables: BTreeMap<String, Scalar>,
-    /// Kustomize patches, run after rendering.
+    /// Kustomize patches, applied after rendering.
     #[serde(default)]
     pub patches: Vec<Json>,
-    /// Files with values for Helm, relative to the bundle's path. This override's `values` win over them.
+    /// Helm values files, relative to the bundle's path. This override's `values` take precedence over them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub values_files: Vec<String>,
     /// Kustomize components to add to the kustomization, relative to the bundle's path.
@@ -260,118 +261,117 @@ pub struct Override {
     pub components: Vec<String>,
 }
 
-/// A bundle that comes first.
+/// A dependency on another bundle.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct DependsOn {
-    /// Its name; `source/bundle` for one of another source.
+    /// Name of the bundle, or `source/bundle` if it is in another source.
     pub bundle: String,
-    /// What it must have reached in the same cluster.
+    /// State that the dependency must reach in the same cluster.
     #[serde(default)]
-    #[schemars(with = "UntilWords")]
+    #[schemars(with = "UntilSchema")]
     pub until: Until,
 }
 
-/// Fields that Drover leaves alone once the object is there.
+/// Fields that Drover stops managing once the object exists.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Ignore {
-    /// Which objects.
+    /// Selects the objects.
     pub target: IgnoreTarget,
-    /// JSON pointers (RFC 6901): `/spec/replicas`. The step `*` stands for every item of a list and every key of a map.
+    /// JSON pointers (RFC 6901), such as `/spec/replicas`. The segment `*` matches every list item and every map key.
     pub fields: Vec<String>,
 }
 
-/// Objects of a bundle, by all of these that are given.
+/// Selects objects of a bundle. All fields that are set must match.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct IgnoreTarget {
-    /// API group; empty for that of ConfigMaps and Pods.
+    /// API group; empty for the core group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
-    /// Kind.
+    /// Object kind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
-    /// Namespace, with `*` and `?`.
+    /// Namespace; supports the wildcards `*` and `?`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
-    /// Name, with `*` and `?`.
+    /// Object name; supports the wildcards `*` and `?`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Labels.
+    /// Selects objects by label.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label_selector: Option<Selector>,
 }
 
-/// Whether an object that someone else made may be taken over.
+/// Whether to take over existing objects that Drover did not create.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum Adopt {
-    /// Whatever it looks like.
+    /// Adopt the object even if it differs from the manifest.
     Always,
-    /// Where it already is as the bundle wants it, labels and annotations aside.
+    /// Adopt the object only if it already matches the manifest, apart from labels and annotations.
     #[default]
     IfNoDiff,
-    /// Not at all.
+    /// Never adopt.
     Never,
 }
 
-/// What happens to the objects of a bundle that goes away.
+/// What happens to the objects of a removed bundle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum OnRemoval {
-    /// They go.
+    /// Delete them.
     #[default]
     Delete,
-    /// They stay, owned by nobody.
+    /// Leave them in the cluster, unmanaged.
     Orphan,
 }
 
-/// Health beyond what Drover knows of built-in kinds.
+/// Custom health checks, in addition to the built-in ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct HealthSpec {
-    /// Checks by kind.
+    /// The checks. The first one that selects an object applies.
     #[serde(default)]
     pub checks: Vec<Check>,
 }
 
-/// How the health of some objects of a bundle is told, in CEL over `object`. It comes before the
-/// fleet's.
+/// A bundle's own health check. It takes precedence over HealthCheck declarations.
 pub type Check = HealthCheckSpec;
 
-/// How the health of some objects is told, in CEL over `object`, in place of what Drover knows of
-/// their kind. Of those that select an object the last in the order of files counts.
+/// A health check written in CEL over `object`. It replaces the built-in check for the objects that it selects. If
+/// several select an object, the last in file order applies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct HealthCheckSpec {
-    /// API version of the objects, as their manifests write it.
+    /// API version of the objects, as written in their manifests.
     pub api_version: String,
     /// Kind of the objects.
     pub kind: String,
-    /// Names of the objects, with `*` and `?`; none means all.
+    /// Object names; supports the wildcards `*` and `?`. Defaults to all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub names: Vec<String>,
-    /// Labels of the objects; `{}` means all.
+    /// Selects objects by label; `{}` matches all.
     #[serde(default)]
     pub selector: Selector,
-    /// True when the object is Healthy; until then it is Progressing.
+    /// CEL expression that is true when the object is Healthy. Until then, the object is Progressing.
     pub healthy: String,
-    /// True when the object is Degraded; asked first.
+    /// CEL expression that is true when the object is Degraded. It is evaluated first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub degraded: Option<String>,
 }
 
-// `proto/model` knows nothing of schemas: its words, for them alone.
+// `proto/model` does not depend on schemars, so these enums mirror its types for the schema.
 #[derive(Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 #[allow(dead_code, reason = "only its schema is used")]
-enum DriftWords {
-    /// Put it right.
+enum DriftSchema {
+    /// Revert the change.
     #[default]
     Correct,
-    /// Say so, and leave it.
+    /// Report the change without reverting it.
     Report,
     /// Like `correct`, and also remove fields that people added with kubectl.
     Strict,
@@ -381,24 +381,24 @@ enum DriftWords {
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
 #[allow(dead_code, reason = "only its schema is used")]
-enum UntilWords {
-    /// Healthy in this cluster once.
+enum UntilSchema {
+    /// The dependency has been Healthy in this cluster at least once.
     #[default]
     Installed,
-    /// Healthy now.
+    /// The dependency is currently Healthy.
     Healthy,
-    /// Healthy now, on what is assigned now.
+    /// The dependency is Healthy and runs the content currently assigned to it.
     Current,
 }
 
-fn here() -> String {
+fn current_directory() -> String {
     ".".into()
 }
 
-fn manifests() -> Vec<String> {
+fn default_include() -> Vec<String> {
     ["**/*.yaml", "**/*.yml", "**/*.json"].map(str::to_owned).into()
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }

@@ -1,4 +1,4 @@
-//! What the types alone cannot say: rules within one document.
+//! Validates the rules within one declaration that its types cannot express.
 
 mod apply_options;
 
@@ -17,7 +17,7 @@ use super::{Amount, Declared};
 use crate::source::selector::Selector;
 use crate::source::window;
 
-/// Something wrong, or worth knowing, in a document of which the file is not known here.
+/// A defect or note in a document. The caller adds the file name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) line: u32,
@@ -25,12 +25,11 @@ pub(super) struct Finding {
     pub(super) weight: Weight,
 }
 
-/// What a finding means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Weight {
-    /// The document is not taken.
+    /// The document is rejected.
     Defect,
-    /// The document is taken.
+    /// The document is still accepted.
     Note,
 }
 
@@ -51,8 +50,8 @@ struct Findings<'a, S> {
 }
 
 impl<S> Findings<'_, S> {
-    fn add(&mut self, path: &str, weight: Weight, message: impl Into<String>) {
-        self.out.push(Finding { line: self.item.line_of(path), message: message.into(), weight });
+    fn add(&mut self, path: &str, severity: Weight, message: impl Into<String>) {
+        self.out.push(Finding { line: self.item.line_of(path), message: message.into(), weight: severity });
     }
 
     fn defect(&mut self, path: &str, message: impl Into<String>) {
@@ -75,7 +74,7 @@ impl<S> Findings<'_, S> {
 
     fn variable_name(&mut self, path: &str, name: &str) {
         if name == "cluster" || name.starts_with("cluster.") {
-            self.defect(&format!("{path}.{name}"), "`cluster` names the cluster itself and has no other value");
+            self.defect(&format!("{path}.{name}"), "the variable `cluster` is built in and cannot be set");
         } else if let Err(rule) = check_name(name) {
             self.defect(&format!("{path}.{name}"), format!("variable name {name:?} {rule}"));
         }
@@ -84,26 +83,32 @@ impl<S> Findings<'_, S> {
     fn value(&mut self, path: &str, name: &str, value: &Scalar) {
         if value.0.text().len() > limits::VARIABLE_BYTES_MAX {
             let max = limits::VARIABLE_BYTES_MAX;
-            self.defect(&format!("{path}.{name}"), format!("the value is longer than {max} bytes"));
+            self.defect(&format!("{path}.{name}"), format!("the value of variable {name} is longer than {max} bytes"));
         }
     }
 
-    /// A health check that stands at a path.
+    /// Validates the health check at `path`.
     fn check(&mut self, path: &str, check: &HealthCheckSpec) {
-        // Lines are known down to some depth.
+        // Lines are recorded only down to a certain depth.
         let at = |field: &str| match format!("{path}.{field}") {
             deep if self.item.lines.contains_key(&deep) => deep,
             _ => path.to_owned(),
         };
         if check.api_version.is_empty() || check.api_version.matches('/').count() > 1 {
-            self.defect(&at("apiVersion"), format!("{:?} is no API version, such as apps/v1", check.api_version));
+            self.defect(
+                &at("apiVersion"),
+                format!("invalid apiVersion {:?}; expected a value such as apps/v1", check.api_version),
+            );
         }
         if check.kind.is_empty() {
-            self.defect(&at("kind"), "names no kind");
+            self.defect(&at("kind"), "the health check has no kind");
         }
         self.at_most(&at("names"), check.names.len(), limits::HEALTH_CHECK_NAMES_MAX);
         if let Some(empty) = check.names.iter().position(String::is_empty) {
-            self.defect(&at(&format!("names.{empty}")), "is an empty name; leave `names` out for all");
+            self.defect(
+                &at(&format!("names.{empty}")),
+                "`names` has an empty entry; omit `names` to select all objects",
+            );
         }
         self.selector(&at("selector"), &check.selector);
         for (field, text) in [("healthy", Some(&check.healthy)), ("degraded", check.degraded.as_ref())] {
@@ -115,7 +120,7 @@ impl<S> Findings<'_, S> {
 
     fn at_most(&mut self, path: &str, found: usize, max: usize) {
         if found > max {
-            self.defect(path, format!("{found} entries are more than {max}"));
+            self.defect(path, format!("{path} has {found} entries; the limit is {max}"));
         }
     }
 
@@ -154,16 +159,16 @@ pub(super) fn policy(item: &Declared<RolloutPolicySpec>, out: &mut Vec<Finding>)
     for kind in kinds.filter(|kind| kind.len() > 253) {
         findings.defect(
             "spec.guard.protectedKinds",
-            format!("{:?}… is longer than a kind can be", kind.chars().take(40).collect::<String>()),
+            format!("protected kind {:?}… is longer than 253 bytes", kind.chars().take(40).collect::<String>()),
         );
     }
     if spec.deadline.secs == 0 {
-        findings.defect("spec.deadline", "deadline: 0s gives no cluster the time to get well: all would fail at once");
+        findings.defect("spec.deadline", "deadline must be longer than 0s, or every cluster fails immediately");
     }
     for (at, wave) in spec.waves.iter().enumerate() {
         let path = format!("spec.waves.{at}");
         if matches!(wave.take, Some(Amount::Count(0) | Amount::Percent(0))) {
-            findings.defect(&format!("{path}.take"), "take: 0 takes no cluster; leave the wave out");
+            findings.defect(&format!("{path}.take"), "take: 0 selects no cluster; raise it or remove the wave");
         }
         findings.selector(&format!("{path}.selector"), &wave.selector);
         if let Some(super::spec::Windows::Own(windows)) = &wave.windows {
@@ -179,10 +184,10 @@ pub(super) fn source(item: &Declared<SourceSpec>, out: &mut Vec<Finding>) {
         findings.defect("spec.url", message);
     }
     if spec.reference.is_empty() || spec.reference.chars().any(|c| c.is_control() || c.is_whitespace()) {
-        findings.defect("spec.ref", "ref names a branch, a tag or a complete commit id");
+        findings.defect("spec.ref", "ref must be a branch, a tag or a full commit id");
     }
     if spec.path.starts_with('/') || spec.path.split('/').any(|part| part == "..") {
-        findings.defect("spec.path", format!("path {:?} leads out of the repository", spec.path));
+        findings.defect("spec.path", format!("path {:?} is outside the repository", spec.path));
     }
     if let Some(name) = &spec.credentials
         && let Err(error) = name::check_label("credentials", name, 63)
@@ -191,10 +196,10 @@ pub(super) fn source(item: &Declared<SourceSpec>, out: &mut Vec<Finding>) {
     }
     let (min, max) = (limits::POLL_SECS_MIN, limits::POLL_SECS_MAX);
     if spec.poll.is_some_and(|poll| !(min..=max).contains(&poll.secs)) {
-        findings.defect("spec.poll", format!("poll must be from {min}s to {max}s"));
+        findings.defect("spec.poll", format!("poll must be between {min}s and {max}s"));
     }
     if spec.verify == Verify::Required && spec.keys.is_empty() {
-        findings.defect("spec.verify", "verify: required needs the keys that may sign; list them in keys");
+        findings.defect("spec.verify", "verify: required needs the signers' public keys; list them in keys");
     }
     findings.at_most("spec.keys", spec.keys.len(), limits::SIGNERS_PER_SOURCE_MAX);
     if let Some(limit) = &spec.may.clusters {
@@ -204,7 +209,7 @@ pub(super) fn source(item: &Declared<SourceSpec>, out: &mut Vec<Finding>) {
     findings.at_most("spec.may.namespaces", globs.clone().count(), limits::GLOBS_PER_SOURCE_MAX);
     for (at, glob) in globs.enumerate() {
         if super::permissions::matcher(glob).is_none() {
-            findings.defect(&format!("spec.may.namespaces.{at}"), format!("{glob:?} is no glob"));
+            findings.defect(&format!("spec.may.namespaces.{at}"), format!("{glob:?} is not a valid glob pattern"));
         }
     }
     findings.at_most("spec.may.namespacedKinds", spec.may.namespaced_kinds.len(), limits::GLOBS_PER_SOURCE_MAX);
@@ -216,23 +221,20 @@ pub(super) fn source(item: &Declared<SourceSpec>, out: &mut Vec<Finding>) {
     }
 }
 
-/// Whether a repository can be followed at a URL, or a path: one with a login would have it in every log, so that all
-/// that `https` has before an `@` is refused, and for ssh a password.
-///
-/// # Errors
-/// What is wrong with it, never with words of it.
+/// Validates a repository URL or path. Credentials in a URL would end up in logs, so HTTPS may have no user info and
+/// SSH no password. For the same reason, the error never quotes the URL.
 pub fn url(url: &str) -> Result<(), &'static str> {
     let (scheme, rest) = url.split_once("://").unwrap_or(("ssh", url));
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
     let user = authority.split_once('@').map(|(user, _)| user);
     let is_ssh = scheme.to_ascii_lowercase().contains("ssh");
     if url.is_empty() || url.chars().any(|c| c.is_control() || c.is_whitespace()) {
-        Err("url names a repository, as https://HOST/PATH or ssh://USER@HOST/PATH")
+        Err("url must have the form https://HOST/PATH or ssh://USER@HOST/PATH")
     } else if url.len() > limits::URL_BYTES_MAX {
-        Err("url is longer than any that is followed")
+        Err("url is too long")
     } else if user.is_some_and(|user| !is_ssh || user.contains(':')) {
-        Err("url holds a login, and Git and logs are no place for one: leave out what stands before the @, name \
-             credentials instead, and change the token or password")
+        Err("url contains credentials, which would leak through Git and logs; remove the part before the @, use \
+             named credentials instead, and rotate the token or password")
     } else {
         Ok(())
     }
@@ -256,7 +258,7 @@ fn shape(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {
     for (field, globs) in [("include", &spec.include), ("exclude", &spec.exclude)] {
         for (at, glob) in globs.iter().enumerate() {
             if let Err(error) = GlobBuilder::new(glob).literal_separator(true).build() {
-                findings.defect(&format!("spec.{field}.{at}"), format!("glob: {}", error.kind()));
+                findings.defect(&format!("spec.{field}.{at}"), format!("invalid glob pattern: {}", error.kind()));
             }
         }
     }
@@ -279,7 +281,7 @@ fn shape(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {
         if let Err(error) = name::check_full_bundle(&full) {
             findings.defect(&path, error.to_string());
         } else if dependency.bundle == item.name {
-            findings.defect(&path, "a bundle cannot come before itself");
+            findings.defect(&path, "a bundle cannot depend on itself");
         }
     }
 }
@@ -290,7 +292,8 @@ fn variables(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec
     for (name, variable) in &spec.variables {
         if name == "cluster" {
             if variable.default.is_some() {
-                findings.defect("spec.variables.cluster", "`cluster` names the cluster itself and takes no default");
+                findings
+                    .defect("spec.variables.cluster", "the variable `cluster` is built in and cannot have a default");
             }
             continue;
         }
@@ -306,35 +309,39 @@ fn variables(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec
             if !spec.variables.contains_key(name) {
                 let known: Vec<&str> = spec.variables.keys().map(String::as_str).collect();
                 let message = crate::source::yaml::unknown("variable", name, &known);
-                findings.defect(&path, format!("the override sets what the bundle does not bind: {message}"));
+                findings.defect(
+                    &path,
+                    format!("the override sets a variable that is not in the bundle's variables: {message}"),
+                );
             }
         }
     }
 }
 
-/// How the bundle is rendered.
 fn render(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {
     let Some(render) = &item.spec.render else { return };
-    let ways = [
+    let engines = [
         ("spec.render.manifests", render.manifests.is_some()),
         ("spec.render.helm", render.helm.is_some()),
         ("spec.render.kustomize", render.kustomize.is_some()),
     ];
-    if let [_, (second, _), ..] = ways.into_iter().filter(|(_, set)| *set).collect::<Vec<_>>().as_slice() {
-        findings.defect(second, "manifests, helm and kustomize exclude each other; write another bundle");
+    if let [_, (second, _), ..] = engines.into_iter().filter(|(_, set)| *set).collect::<Vec<_>>().as_slice() {
+        findings.defect(second, "set only one of manifests, helm and kustomize; use a second bundle for the other");
     }
     if let Some(version) = &render.kube_version
         && !is_kube_version(version)
     {
-        findings
-            .defect("spec.render.kubeVersion", format!("{version:?} is no Kubernetes version: write 1.33 or 1.33.1"));
+        findings.defect("spec.render.kubeVersion", format!("invalid kubeVersion {version:?}; expected 1.33 or 1.33.1"));
     }
     for error in render.chart_credentials.values().filter_map(|name| name::check_label("credentials", name, 63).err()) {
         findings.defect("spec.render.chartCredentials", error.to_string());
     }
-    for (at, one) in render.api_versions.iter().enumerate() {
-        if one.is_empty() || one.split('/').count() > 3 || one.contains(|c: char| c.is_whitespace() || c == ',') {
-            let message = format!("{one:?} is no API version: write group/version or group/version/Kind");
+    for (at, api_version) in render.api_versions.iter().enumerate() {
+        if api_version.is_empty()
+            || api_version.split('/').count() > 3
+            || api_version.contains(|c: char| c.is_whitespace() || c == ',')
+        {
+            let message = format!("invalid API version {api_version:?}; expected group/version or group/version/Kind");
             findings.defect(&format!("spec.render.apiVersions.{at}"), message);
         }
     }

@@ -1,4 +1,4 @@
-//! The index answers as the naive evaluation does, after any history of changes.
+//! Checks the index against direct evaluation of selectors, after arbitrary insertions and removals.
 
 use proptest::prelude::*;
 
@@ -19,35 +19,35 @@ fn selector() -> impl Strategy<Value = Selector> {
 
 proptest! {
     #[test]
-    fn the_index_equals_the_naive_evaluation(
+    fn index_matches_direct_evaluation(
         clusters in prop::collection::vec(labels(), 0..30),
-        gone in prop::collection::vec(any::<prop::sample::Index>(), 0..10),
+        removed in prop::collection::vec(any::<prop::sample::Index>(), 0..10),
         selector in selector(),
     ) {
-        let mut left: BTreeMap<u32, _> = (0..).zip(clusters).collect();
-        let mut index: Index = left.iter().map(|(number, labels)| (*number, labels)).collect();
-        for pick in gone {
-            if left.is_empty() {
+        let mut remaining: BTreeMap<u32, _> = (0..).zip(clusters).collect();
+        let mut index: Index = remaining.iter().map(|(number, labels)| (*number, labels)).collect();
+        for pick in removed {
+            if remaining.is_empty() {
                 break;
             }
-            let number = *left.keys().nth(pick.index(left.len())).unwrap_or(&0);
-            if let Some(labels) = left.remove(&number) {
+            let number = *remaining.keys().nth(pick.index(remaining.len())).unwrap_or(&0);
+            if let Some(labels) = remaining.remove(&number) {
                 index.remove(number, &labels);
             }
         }
-        let naive: RoaringBitmap = left
+        let naive: RoaringBitmap = remaining
             .iter()
             .filter(|(_, labels)| selector.matches(labels))
             .map(|(number, _)| *number)
             .collect();
         prop_assert_eq!(index.select(&selector), naive);
-        // Nothing of what was removed is left behind.
-        prop_assert_eq!(index, left.iter().map(|(number, labels)| (*number, labels)).collect());
+        // Removed clusters leave nothing behind.
+        prop_assert_eq!(index, remaining.iter().map(|(number, labels)| (*number, labels)).collect());
     }
 }
 
 #[test]
-fn semantics_are_those_of_kubernetes() {
+fn follows_kubernetes_semantics() {
     let labels: BTreeMap<String, String> = [("tier".to_owned(), "edge".to_owned())].into();
     let one = |key: &str, operator, values: &[&str]| Selector {
         match_expressions: vec![Expression {
@@ -60,7 +60,7 @@ fn semantics_are_those_of_kubernetes() {
     assert!(Selector::default().matches(&labels));
     assert!(one("tier", Operator::In, &["core", "edge"]).matches(&labels));
     assert!(!one("tier", Operator::NotIn, &["edge"]).matches(&labels));
-    assert!(one("zone", Operator::NotIn, &["a"]).matches(&labels), "NotIn matches what is absent");
+    assert!(one("zone", Operator::NotIn, &["a"]).matches(&labels), "NotIn matches an absent label");
     assert!(one("zone", Operator::DoesNotExist, &[]).matches(&labels));
     assert!(one("tier", Operator::In, &[]).check().is_err());
     assert!(one("tier", Operator::Exists, &["x"]).check().is_err());

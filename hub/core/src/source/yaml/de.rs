@@ -1,4 +1,4 @@
-//! From nodes to types, with the line of whatever does not fit and the nearest known name.
+//! Deserializes YAML nodes into types. Errors carry a line and suggest the closest known name.
 
 use std::fmt;
 
@@ -8,12 +8,10 @@ use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, IntoDeserializ
 use super::{Data, Key, Node};
 use crate::source::catalog::SCALAR;
 
-/// What does not fit, and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeError {
-    /// Line, from 1; 0 while it is not known yet.
+    /// Starts at 1; 0 until it is known.
     pub line: u32,
-    /// What is wrong.
     pub message: String,
 }
 
@@ -48,32 +46,28 @@ impl de::Error for DeError {
     }
 }
 
-/// Known names that a message lists.
+/// The maximum number of known names that a message lists.
 const KNOWN_SHOWN_MAX: usize = 40;
 
-/// Says that a name is unknown, with the nearest known one, or all where none is near.
+/// The message for an unknown name. It suggests the closest known name, or lists them all if none is close.
 #[must_use]
-pub fn unknown(what: &str, name: &str, known: &[&str]) -> String {
-    let near = known
+pub fn unknown(noun: &str, name: &str, known: &[&str]) -> String {
+    let closest = known
         .iter()
         .map(|known| (strsim::damerau_levenshtein(&known.to_lowercase(), &name.to_lowercase()), known))
         .filter(|(distance, known)| *distance <= known.len() / 3 + usize::from(known.len() < 6))
         .min();
-    match near {
-        Some((_, near)) => format!("unknown {what} {name:?}; did you mean {near:?}?"),
-        None if known.is_empty() => format!("unknown {what} {name:?}; there is none here"),
+    match closest {
+        Some((_, closest)) => format!("unknown {noun} {name:?}; did you mean {closest:?}?"),
+        None if known.is_empty() => format!("unknown {noun} {name:?}; none is defined"),
         None if known.len() > KNOWN_SHOWN_MAX => {
             let (shown, more) = known.split_at(KNOWN_SHOWN_MAX);
-            format!("unknown {what} {name:?}; known are {} and {} more", shown.join(", "), more.len())
+            format!("unknown {noun} {name:?}; expected one of {} and {} more", shown.join(", "), more.len())
         }
-        None => format!("unknown {what} {name:?}; known are {}", known.join(", ")),
+        None => format!("unknown {noun} {name:?}; expected one of {}", known.join(", ")),
     }
 }
 
-/// Reads a type from a node.
-///
-/// # Errors
-/// What does not fit, with its line.
 pub fn from_node<'de, T: Deserialize<'de>>(node: &'de Node) -> Result<T, DeError> {
     T::deserialize(node).map_err(|error| error.at(node.line))
 }
@@ -117,17 +111,18 @@ impl<'de> Deserializer<'de> for &'de Node {
         let (tag, text) = match &self.data {
             Data::Text(text) => ("s", text),
             Data::Number(_, text) => ("n", text),
-            // The country code of Norway is not a boolean, whatever YAML 1.1 says.
+            // YAML 1.1 reads `no` or `on` as a boolean, which is rarely intended, so only `true` and `false` are
+            // accepted.
             Data::Bool(_, text) if text == "true" || text == "false" => {
                 let map = MapDeserializer::new(std::iter::once(("b", text == "true")));
                 return visitor.visit_newtype_struct(MapAccessDeserializer::new(map));
             }
             Data::Bool(_, text) => {
-                let message = format!("{text} is a boolean to kubectl; quote it, or write true or false");
+                let message = format!("{text} is a boolean in YAML 1.1; quote it, or write true or false");
                 return Err(DeError { line: self.line, message });
             }
             _ => {
-                return Err(de::Error::custom("a variable is a string, number or boolean"))
+                return Err(de::Error::custom("a variable must be a string, number or boolean"))
                     .map_err(|error: DeError| error.at(self.line));
             }
         };
@@ -146,8 +141,8 @@ impl<'de> Deserializer<'de> for &'de Node {
                 .deserialize_any(Words { name, variants })
                 .and_then(|never: String| Err(de::Error::unknown_variant(&never, variants)));
         };
-        let word: StrDeserializer<'_, DeError> = text.as_str().into_deserializer();
-        visitor.visit_enum(word).map_err(|error| error.at(self.line))
+        let variant: StrDeserializer<'_, DeError> = text.as_str().into_deserializer();
+        visitor.visit_enum(variant).map_err(|error| error.at(self.line))
     }
 
     serde::forward_to_deserialize_any! {
@@ -156,7 +151,7 @@ impl<'de> Deserializer<'de> for &'de Node {
     }
 }
 
-/// Says which words were expected, where something else than a word stands.
+/// Lists an enum's variants in the error for a value that is not a string.
 struct Words {
     name: &'static str,
     variants: &'static [&'static str],
@@ -166,7 +161,7 @@ impl Visitor<'_> for Words {
     type Value = String;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a word for {}: {}", self.name, self.variants.join(" or "))
+        write!(f, "a value of {}: {}", self.name, self.variants.join(" or "))
     }
 }
 

@@ -1,5 +1,5 @@
-//! JSON files, as kubectl reads them: one value after another. Lines are those of each value's
-//! beginning, since the JSON reader knows no others.
+//! Parses JSON files as kubectl does, as a stream of values. All nodes of a value get its first line, because the JSON
+//! parser reports no others.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,7 +9,7 @@ use serde::de::{self, Deserialize, Deserializer};
 
 use super::{Data, Document, Error, Key, Node, scalar};
 
-/// The outer error: this is no JSON at all, and may be YAML.
+/// The outer error means that the text is not JSON, and may still be YAML.
 pub(super) fn read(text: &str) -> Result<Result<Vec<Document>, Error>, serde_json::Error> {
     let mut documents = Vec::new();
     let mut stream = serde_json::Deserializer::from_str(text).into_iter::<Loose>();
@@ -50,7 +50,7 @@ fn set_lines(node: &mut Node, line: u32) {
     }
 }
 
-/// A value whose lines are not known yet.
+/// A value whose lines are not set yet.
 struct Loose(Data);
 
 impl<'de> Deserialize<'de> for Loose {
@@ -70,7 +70,7 @@ impl<'de> de::DeserializeSeed<'de> for Visitor {
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Data, D::Error> {
         if self.depth > limits::DOCUMENT_DEPTH_MAX {
             let max = limits::DOCUMENT_DEPTH_MAX;
-            return Err(de::Error::custom(format_args!("is nested deeper than {max} levels")));
+            return Err(de::Error::custom(format_args!("the document is nested deeper than {max} levels")));
         }
         deserializer.deserialize_any(self)
     }
@@ -100,7 +100,7 @@ impl<'de> de::Visitor<'de> for Visitor {
     }
 
     fn visit_f64<E: de::Error>(self, value: f64) -> Result<Data, E> {
-        let number = scalar::from_f64(value).ok_or_else(|| E::custom("number without a value"))?;
+        let number = scalar::from_f64(value).ok_or_else(|| E::custom("the number is not finite"))?;
         Ok(Data::Number(number, value.to_string()))
     }
 
@@ -120,7 +120,7 @@ impl<'de> de::Visitor<'de> for Visitor {
         let (mut entries, mut seen) = (Vec::new(), BTreeSet::new());
         while let Some(text) = map.next_key::<String>()? {
             if !seen.insert(text.clone()) {
-                return Err(de::Error::custom(format_args!("key {text:?} occurs twice")));
+                return Err(de::Error::custom(format_args!("duplicate key {text:?}")));
             }
             let data = map.next_value_seed(Self { depth: self.depth + 1 })?;
             let written = text.clone();

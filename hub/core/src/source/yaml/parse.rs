@@ -1,4 +1,4 @@
-//! From the events of the parser to nodes: anchors, merge keys and tags.
+//! Builds nodes from YAML parser events, resolving anchors, merge keys and tags.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use granit_parser::{Event, Parser, ScalarStyle, Span, Tag};
 use super::scalar::{self, TYPES};
 use super::{Budget, Data, Document, Error, Key, Node, check_depth, twice};
 
-/// Nodes and their depth and size, under the number of their anchor.
+/// Each anchored node with its depth and node count, by anchor id.
 type Anchors = BTreeMap<usize, (Node, usize, usize)>;
 
 struct Reader<'a> {
@@ -18,14 +18,13 @@ struct Reader<'a> {
     repeated: Option<Vec<Key>>,
 }
 
-/// A node with what it cost.
+/// A node with its depth and node count, which are checked against the limits.
 struct Built {
     node: Node,
     depth: usize,
     nodes: usize,
 }
 
-/// What may stand for a key before it is one.
 enum RawKey {
     Merge,
     Key { text: String, written: String },
@@ -61,7 +60,7 @@ impl<'a> Reader<'a> {
             Some(Ok(found)) => Ok(found),
             Some(Err(error)) => {
                 let line = u32::try_from(error.marker().line()).unwrap_or(u32::MAX);
-                Err(Error::new(line, format!("is not YAML: {}", error.info())))
+                Err(Error::new(line, format!("invalid YAML: {}", error.info())))
             }
             None => Ok((Event::StreamEnd, Span::default())),
         }
@@ -86,7 +85,7 @@ impl<'a> Reader<'a> {
                 self.map(depth)?
             }
             Event::Alias(id) => return self.alias(id, line, depth),
-            _ => return Err(Error::new(line, "is not YAML: a value was expected")),
+            _ => return Err(Error::new(line, "invalid YAML: expected a value")),
         };
         let built = Built { node: Node { line, data }, depth: levels, nodes };
         if let Some(id) = anchor {
@@ -97,7 +96,7 @@ impl<'a> Reader<'a> {
 
     fn alias(&mut self, id: usize, line: u32, depth: usize) -> Result<Built, Error> {
         let Some((node, levels, nodes)) = self.anchors.get(&id) else {
-            return Err(Error::new(line, "an alias lies inside what it stands for"));
+            return Err(Error::new(line, "a YAML alias is used inside its own anchor"));
         };
         check_depth(depth + levels, line)?;
         self.budget.take(*nodes, line)?;
@@ -150,23 +149,23 @@ impl<'a> Reader<'a> {
             return Ok(RawKey::Merge);
         }
         let node = self.node(event, span, 0)?.node;
-        let refuse = |what| Err(Error::new(node.line, format!("{what} cannot be a key; quote it")));
+        let reject = |what| Err(Error::new(node.line, format!("{what} cannot be a key; quote it")));
         match node.data {
             Data::Text(text) => Ok(RawKey::Key { written: text.clone(), text }),
             Data::Bool(value, written) => Ok(RawKey::Key { text: value.to_string(), written }),
             Data::Number(number, written) if !number.is_f64() => Ok(RawKey::Key { text: number.to_string(), written }),
-            Data::Number(..) => refuse("a fraction"),
-            Data::Null => refuse("nothing"),
-            Data::List(_) | Data::Map(_) => refuse("a list or map"),
+            Data::Number(..) => reject("a floating-point number"),
+            Data::Null => reject("null"),
+            Data::List(_) | Data::Map(_) => reject("a list or map"),
         }
     }
 }
 
-/// The entries of a map under way.
+/// The entries of a map that is being parsed.
 #[derive(Default)]
 struct Entries {
     list: Vec<(Key, Node)>,
-    /// By key: where it is in `list`, and whether it was written here rather than merged in.
+    /// For each key: its index in `list`, and whether it was written explicitly rather than merged in.
     at: BTreeMap<String, (usize, bool)>,
 }
 
@@ -191,8 +190,8 @@ impl Entries {
         }
     }
 
-    /// Of several merged maps the first wins. What is written after a merge key wins over it, and
-    /// it wins over what is written before: so go-yaml 2 has it.
+    /// As in go-yaml 2, the first of several merged maps wins. A merge overrides earlier keys, and later keys override
+    /// the merge.
     fn merge(&mut self, value: Node) -> Result<(), Error> {
         match value.data {
             Data::Map(entries) => {
@@ -219,10 +218,10 @@ fn line(span: Span) -> u32 {
     u32::try_from(span.start.line()).unwrap_or(u32::MAX)
 }
 
-fn check_tag(tag: Option<&Tag>, wanted: &str, line: u32) -> Result<(), Error> {
+fn check_tag(tag: Option<&Tag>, expected: &str, line: u32) -> Result<(), Error> {
     match tag {
         None => Ok(()),
-        Some(tag) if tag.core_suffix() == Some(wanted) => Ok(()),
+        Some(tag) if tag.core_suffix() == Some(expected) => Ok(()),
         Some(tag) => Err(Error::new(line, format!("tag {} is not supported", tag.original()))),
     }
 }

@@ -1,4 +1,4 @@
-//! What a plain scalar means: the rules of go-yaml 2, which kubectl reads with.
+//! Resolves YAML scalars by the rules of go-yaml 2, which kubectl uses.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -7,14 +7,14 @@ use serde_json::Number;
 
 use super::{Data, Error};
 
-/// What `!!` stands for.
+/// The prefix that `!!` expands to.
 pub(super) const TYPES: &str = "tag:yaml.org,2002:";
 
 pub(super) fn read(text: &str, plain: bool, tag: Option<&Tag>, line: u32) -> Result<Data, Error> {
     let Some(tag) = tag else {
         return if plain { resolve(text, line) } else { Ok(Data::Text(text.into())) };
     };
-    // `!` alone says: not to be resolved.
+    // A bare `!` disables type resolution.
     if tag.original() == "!" {
         return Ok(Data::Text(text.into()));
     }
@@ -23,7 +23,7 @@ pub(super) fn read(text: &str, plain: bool, tag: Option<&Tag>, line: u32) -> Res
     }
     let found = match tag.core_suffix() {
         Some("str") => return Ok(Data::Text(text.into())),
-        Some(wanted) => (wanted, resolve(text, line)?),
+        Some(expected) => (expected, resolve(text, line)?),
         None => {
             return Err(Error::new(line, format!("tag {} is not supported", tag.original())));
         }
@@ -32,17 +32,17 @@ pub(super) fn read(text: &str, plain: bool, tag: Option<&Tag>, line: u32) -> Res
         ("null", data @ Data::Null) | ("bool", data @ Data::Bool(..)) => Ok(data),
         ("float", data @ Data::Number(..)) => Ok(data),
         ("int", Data::Number(number, text)) if !number.is_f64() => Ok(Data::Number(number, text)),
-        (wanted, _) => Err(Error::new(line, format!("cannot read {text:?} as !!{wanted}"))),
+        (expected, _) => Err(Error::new(line, format!("cannot read {text:?} as !!{expected}"))),
     }
 }
 
-/// What other tools write for bytes; kubectl takes it for the text that they are.
+/// kubectl decodes a `!!binary` value and treats the result as a string.
 fn binary(text: &str, line: u32) -> Result<Data, Error> {
     let packed: Vec<u8> = text.bytes().filter(|byte| !matches!(byte, b'\r' | b'\n')).collect();
-    let bytes =
-        BASE64.decode(packed).map_err(|_| Error::new(line, "cannot read a !!binary value that is no base64"))?;
-    let no_text = "a !!binary value is no text; leave out the tag, and write it into data of a Secret or binaryData";
-    String::from_utf8(bytes).map(Data::Text).map_err(|_| Error::new(line, no_text))
+    let bytes = BASE64.decode(packed).map_err(|_| Error::new(line, "the !!binary value is not valid base64"))?;
+    let not_utf8 =
+        "the !!binary value is not UTF-8 text; remove the tag, and put it in a Secret's data or in binaryData";
+    String::from_utf8(bytes).map(Data::Text).map_err(|_| Error::new(line, not_utf8))
 }
 
 fn resolve(text: &str, line: u32) -> Result<Data, Error> {
@@ -58,19 +58,18 @@ fn resolve(text: &str, line: u32) -> Result<Data, Error> {
     }
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     if matches!(unsigned, ".inf" | ".Inf" | ".INF") || matches!(text, ".nan" | ".NaN" | ".NAN") {
-        return Err(Error::new(line, format!("{text} has no form in JSON; quote it")));
+        return Err(Error::new(line, format!("{text} cannot be represented in JSON; quote it")));
     }
     let number = match text.as_bytes().first() {
         Some(b'.') => float(text),
-        // What looks like a date is no number, and go-yaml leaves it the text that it is.
+        // A date does not parse as a number and stays a string, as in go-yaml.
         Some(b'0'..=b'9' | b'+' | b'-') => number(text),
         _ => None,
     };
     Ok(number.map_or_else(|| Data::Text(text.into()), |number| Data::Number(number, text.into())))
 }
 
-/// Like go-yaml: underscores go first, then Go's `ParseInt` with base 0, which would take the
-/// underscores too, then floats, then binary numbers.
+/// Follows go-yaml: removes underscores, then tries Go's `ParseInt` with base 0, then a float.
 fn number(text: &str) -> Option<Number> {
     let plain = text.replace('_', "");
     let (negative, digits) = match plain.as_bytes().first()? {
@@ -99,7 +98,7 @@ fn integer(digits: &str, negative: bool) -> Option<Number> {
     0i64.checked_sub_unsigned(value).map(Number::from)
 }
 
-/// A fraction; one without a fractional part becomes an integer, as Go writes it to JSON.
+/// A float without a fractional part becomes an integer, as when Go writes it to JSON.
 fn float(text: &str) -> Option<Number> {
     if !looks_like_float(text) {
         return None;
@@ -108,7 +107,7 @@ fn float(text: &str) -> Option<Number> {
     from_f64(value)
 }
 
-/// The JSON number of a float: integers without a point where Go writes none.
+/// Converts a float to JSON. Like Go, writes whole numbers without a decimal point.
 pub(super) fn from_f64(value: f64) -> Option<Number> {
     const EXACT: f64 = 9_007_199_254_740_992.0;
     if value.fract() == 0.0 && value.abs() <= EXACT {
@@ -127,9 +126,9 @@ fn looks_like_float(text: &str) -> bool {
     };
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let good_exponent = exponent.is_none_or(|exponent| {
+    let is_valid_exponent = exponent.is_none_or(|exponent| {
         let exponent = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
         !exponent.is_empty() && digits(exponent)
     });
-    digits(whole) && digits(fraction) && !(whole.is_empty() && fraction.is_empty()) && good_exponent
+    digits(whole) && digits(fraction) && !(whole.is_empty() && fraction.is_empty()) && is_valid_exponent
 }

@@ -1,4 +1,4 @@
-//! Lines, limits and spellings. What scalars mean is compared with kubectl itself, elsewhere.
+//! Tests lines, limits and spellings. `tests/golden` compares the meaning of scalars with kubectl.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -10,7 +10,7 @@ fn error(text: &str) -> (u32, String) {
 }
 
 #[test]
-fn every_node_knows_its_line() {
+fn records_line_of_every_node() {
     let documents = read(b"# words\n---\na: 1\nb:\n- x\n-\n  c: y\n---\n---\nd: 1\n").unwrap();
     let lines: Vec<u32> = documents.iter().map(|document| document.line).collect();
     assert_eq!(documents.len(), 3);
@@ -24,7 +24,7 @@ fn every_node_knows_its_line() {
 }
 
 #[test]
-fn keys_keep_how_they_are_written() {
+fn keeps_key_spelling() {
     let documents = read(b"n: 1\n0644: 2\n").unwrap();
     let Data::Map(entries) = &documents[0].root.data else { unreachable!() };
     let keys: Vec<_> = entries.iter().map(|(key, _)| (&*key.text, &*key.written)).collect();
@@ -32,16 +32,16 @@ fn keys_keep_how_they_are_written() {
 }
 
 #[test]
-fn what_occurs_twice_is_refused_with_both_lines() {
-    assert_eq!(error("a: 1\nb: 2\na: 3\n"), (3, "key \"a\" occurs twice, first in line 1".into()));
+fn rejects_duplicate_keys_with_both_lines() {
+    assert_eq!(error("a: 1\nb: 2\na: 3\n"), (3, "duplicate key \"a\", first defined in line 1".into()));
     assert_eq!(error("x:\n  on: 1\n  yes: 2\n").0, 3);
-    assert!(error("{\"a\": 1,\n \"a\": 2}").1.contains("occurs twice"));
-    // Merged keys may be written again.
+    assert!(error("{\"a\": 1,\n \"a\": 2}").1.contains("duplicate key"));
+    // A merged key may be overridden.
     assert!(read(b"a: &a {x: 1}\nb: {<<: *a, x: 2}\n").is_ok());
 }
 
 #[test]
-fn aliases_of_aliases_end() {
+fn limits_alias_expansion() {
     let mut text = String::from("a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n");
     for level in 1..9 {
         let last = format!("*a{}", level - 1);
@@ -52,13 +52,13 @@ fn aliases_of_aliases_end() {
 }
 
 #[test]
-fn nesting_ends() {
+fn limits_nesting() {
     let deep = |levels: usize| format!("{}{}", "[".repeat(levels), "]".repeat(levels));
     assert!(read(deep(limits::DOCUMENT_DEPTH_MAX).as_bytes()).is_ok());
     assert!(error(&deep(limits::DOCUMENT_DEPTH_MAX + 2)).1.contains("nested"));
     let json = |levels: usize| format!("{{\"a\":{}}}", deep(levels));
     assert!(error(&json(limits::DOCUMENT_DEPTH_MAX + 2)).1.contains("nested"));
-    // An alias does not hide depth.
+    // An alias counts with the depth of its anchor.
     let half = deep(limits::DOCUMENT_DEPTH_MAX / 2);
     let open = "[".repeat(limits::DOCUMENT_DEPTH_MAX / 2 + 2);
     let text = format!("a: &a {half}\nb: {open}*a{}\n", "]".repeat(limits::DOCUMENT_DEPTH_MAX / 2 + 2));
@@ -67,21 +67,21 @@ fn nesting_ends() {
 }
 
 #[test]
-fn bytes_that_are_no_text_have_a_line() {
+fn reports_line_of_invalid_utf8() {
     assert_eq!(read(b"a: 1\nb: \xff\n").unwrap_err().line, 2);
 }
 
 #[test]
-fn near_names_are_proposed_and_far_ones_are_not() {
+fn suggests_only_close_names() {
     assert!(unknown("field", "lables", &["name", "labels"]).contains("did you mean \"labels\""));
-    assert!(unknown("bundle", "b10", &["b6", "web"]).contains("known are b6, web"));
+    assert!(unknown("bundle", "b10", &["b6", "web"]).contains("expected one of b6, web"));
     assert!(unknown("bundle", "x", &[]).contains("none"));
 }
 
 #[test]
-fn what_is_tidied_keeps_its_lines() {
+fn normalization_preserves_lines() {
     let text = "\u{feff}# words\r\r\n---#c\na: 1\n---\n\u{feff}b: |\n  x\r\r\n  y\nc: 1\nc: 2\n";
-    assert_eq!(error(text), (9, "key \"c\" occurs twice, first in line 8".into()));
+    assert_eq!(error(text), (9, "duplicate key \"c\", first defined in line 8".into()));
     let utf16: Vec<u8> = "\u{feff}a: 1\na: 2\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
     assert_eq!(read(&utf16).unwrap_err().line, 2);
     assert!(read(&utf16[..utf16.len() - 1]).unwrap_err().message.contains("UTF-16"));

@@ -1,4 +1,4 @@
-//! Packed charts, which may come from anybody.
+//! Unpacks chart archives, treating them as untrusted input.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -11,11 +11,11 @@ use tar::{Archive, EntryType};
 
 use crate::engine::input::Files;
 
-/// What the headers of a packed chart may take beside its content, in bytes.
+/// Extra bytes allowed for tar headers.
 const HEADERS_BYTES: usize = 64 * 1024;
 
-/// What a chart with all its subcharts may still grow by, so that not each of them may be as large as
-/// the whole.
+/// The remaining bytes and files for a chart and all its subcharts. They share one limit, so that subcharts cannot
+/// multiply it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Room {
     bytes: usize,
@@ -29,10 +29,7 @@ impl Default for Room {
 }
 
 impl Room {
-    /// Takes a file.
-    ///
-    /// # Errors
-    /// It is too much, in words for the end of a sentence.
+    /// Counts one file against the limits.
     pub(super) fn take(&mut self, bytes: usize) -> Result<(), String> {
         match (self.files.checked_sub(1), self.bytes.checked_sub(bytes)) {
             (Some(files), Some(bytes)) => {
@@ -46,18 +43,17 @@ impl Room {
 
 fn too_much() -> String {
     let (files_max, bytes_max) = (limits::CHART_FILES_MAX, limits::BUNDLE_BYTES_MAX);
-    format!("with the chart and its subcharts is more than {files_max} files or {bytes_max} bytes; split it")
+    format!("the chart and its subcharts have more than {files_max} files or {bytes_max} bytes; split the chart")
 }
 
-/// The files of a packed chart, by their path in the chart.
-///
-/// # Errors
-/// What is wrong with the archive, for the end of a sentence.
-pub(super) fn unpack(bytes: &[u8], room: &mut Room) -> Result<Files, String> {
-    // A bomb is seen by what comes out of it; every entry has a header beside its content.
-    let max = room.bytes.saturating_mul(2).saturating_add(HEADERS_BYTES);
+/// The files of an archive, by their path in the chart.
+pub(super) fn unpack(bytes: &[u8], budget: &mut Room) -> Result<Files, String> {
+    // Limit the decompressed size to stop compression bombs, allowing for each entry's header.
+    let max = budget.bytes.saturating_mul(2).saturating_add(HEADERS_BYTES);
     let mut archive = Archive::new(GzDecoder::new(bytes).take(u64::try_from(max).unwrap_or(u64::MAX)));
-    let bad = |error: std::io::Error| format!("is no packed chart, or is packed larger than can be read: {error}");
+    let bad = |error: std::io::Error| {
+        format!("the file is not a valid chart archive, or is too large when unpacked: {error}")
+    };
     let (mut files, mut entries) = (BTreeMap::new(), 0usize);
     for entry in archive.entries().map_err(bad)? {
         let mut entry = entry.map_err(bad)?;
@@ -72,32 +68,35 @@ pub(super) fn unpack(bytes: &[u8], room: &mut Room) -> Result<Files, String> {
             EntryType::Directory | EntryType::XGlobalHeader | EntryType::XHeader => continue,
             _ => {
                 return Err(format!(
-                    "holds {}, which is neither a file nor a folder; links are not followed",
+                    "the archive contains {}, which is neither a file nor a folder; links are not followed",
                     shown(&path)
                 ));
             }
         }
-        // Every file of a chart lies in the chart's own folder.
+        // Only files in the chart's top-level folder belong to it.
         let Some(inside) = inside else { continue };
         let mut content = Vec::new();
-        let left = u64::try_from(room.bytes).unwrap_or(u64::MAX).saturating_add(1);
+        let left = u64::try_from(budget.bytes).unwrap_or(u64::MAX).saturating_add(1);
         entry.by_ref().take(left).read_to_end(&mut content).map_err(bad)?;
-        room.take(content.len())?;
+        budget.take(content.len())?;
         files.insert(inside, Arc::from(content));
     }
     Ok(files)
 }
 
-/// The path below the chart's own folder; `None` for what lies beside it.
+/// The path within the chart's top-level folder; `None` for an entry at the archive's root.
 fn within(path: &Path) -> Result<Option<String>, String> {
     let mut parts = Vec::new();
     for part in path.components() {
         match part {
             Component::Normal(part) => {
-                parts.push(part.to_str().ok_or_else(|| format!("holds {}, which is no UTF-8", shown(path)))?);
+                parts.push(
+                    part.to_str()
+                        .ok_or_else(|| format!("the archive contains {}, whose name is not UTF-8", shown(path)))?,
+                );
             }
             Component::CurDir => {}
-            _ => return Err(format!("holds {}, which leaves its folder", shown(path))),
+            _ => return Err(format!("the archive contains {}, which is outside the chart's folder", shown(path))),
         }
     }
     Ok((parts.len() > 1).then(|| parts[1..].join("/")))
@@ -118,7 +117,7 @@ mod tests {
         let mut archive = Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
         for (path, kind, content) in entries {
             let mut header = Header::new_old();
-            // The builder refuses what an attacker would write.
+            // The builder rejects unsafe paths, so write the header directly.
             header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
             header.set_entry_type(*kind);
             header.set_size(content.len() as u64);
@@ -133,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn files_lose_the_folder_of_the_chart() {
+    fn strips_the_top_level_folder() {
         let files = whole(&packed(&[
             ("app/Chart.yaml", EntryType::Regular, b"name: app"),
             ("app/templates/a.yaml", EntryType::Regular, b"x"),
@@ -143,40 +142,40 @@ mod tests {
     }
 
     #[test]
-    fn hostile_archives_are_refused() {
-        for (path, kind, word) in [
-            ("../../etc/x", EntryType::Regular, "leaves its folder"),
-            ("/etc/x", EntryType::Regular, "leaves its folder"),
+    fn rejects_unsafe_archives() {
+        for (path, kind, expected) in [
+            ("../../etc/x", EntryType::Regular, "outside the chart's folder"),
+            ("/etc/x", EntryType::Regular, "outside the chart's folder"),
             ("app/x", EntryType::Symlink, "links are not followed"),
             ("app/x", EntryType::Link, "links are not followed"),
             ("app/x", EntryType::Fifo, "neither a file nor a folder"),
         ] {
-            let refused = whole(&packed(&[(path, kind, b"")])).unwrap_err();
-            assert!(refused.contains(word), "{path}: {refused}");
+            let error = whole(&packed(&[(path, kind, b"")])).unwrap_err();
+            assert!(error.contains(expected), "{path}: {error}");
         }
         assert!(whole(b"no archive").is_err());
         assert!(whole(&packed(&[("app/x", EntryType::Regular, b"abc")])[..20]).is_err());
     }
 
     #[test]
-    fn archives_share_one_room() {
-        let one = packed(&[("app/x", EntryType::Regular, &[0; 60_000])]);
-        let mut room = Room { bytes: 100_000, files: 10 };
-        assert!(unpack(&one, &mut room).is_ok());
-        assert!(unpack(&one, &mut room).unwrap_err().contains("is more than"));
+    fn archives_share_one_limit() {
+        let archive = packed(&[("app/x", EntryType::Regular, &[0; 60_000])]);
+        let mut budget = Room { bytes: 100_000, files: 10 };
+        assert!(unpack(&archive, &mut budget).is_ok());
+        assert!(unpack(&archive, &mut budget).unwrap_err().contains("have more than"));
     }
 
     #[test]
-    fn a_bomb_is_refused_at_the_limit() {
+    fn rejects_compression_bomb() {
         let bomb =
             packed(&[("app/x", EntryType::Regular, &[0; 100_000]), ("app/y", EntryType::Regular, &[0; 100_000])]);
         assert!(bomb.len() < 20_000);
         let within = |bytes| unpack(&bomb, &mut Room { bytes, files: 10 });
         assert!(within(200_000).is_ok());
-        assert!(within(150_000).unwrap_err().contains("is more than"));
-        assert!(within(50_000).unwrap_err().contains("is more than"));
+        assert!(within(150_000).unwrap_err().contains("have more than"));
+        assert!(within(50_000).unwrap_err().contains("have more than"));
         assert!(unpack(&bomb, &mut Room { bytes: 1_000_000, files: 1 }).is_err());
-        // Cut off while it is unpacked: what follows is not even looked at.
+        // Decompression stops at the limit.
         assert!(within(10_000).is_err());
     }
 }

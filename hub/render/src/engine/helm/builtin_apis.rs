@@ -79,6 +79,6 @@ pub(super) fn is_builtin(api: &str) -> bool {
 /// Whether Kubernetes has removed a kind from an API version.
 pub(super) fn is_removed(api_version: &str, kind: &str, minor: u32) -> bool {
     APIS.iter().any(|(version, minors, kinds)| {
-        *version == api_version && minors.end <= minor && kinds.split(' ').any(|one| one == kind)
+        *version == api_version && minors.end <= minor && kinds.split(' ').any(|candidate| candidate == kind)
     })
 }

@@ -1,4 +1,4 @@
-//! What a chart finds in `.Capabilities.APIVersions`.
+//! Computes the `.Capabilities.APIVersions` list that a chart is rendered with.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +46,7 @@ impl Capabilities {
             for (path, bytes) in chart.in_each("crds/") {
                 let (documents, _) = yaml::read_lenient(bytes).unwrap_or_default();
                 let apis = if path.starts_with("crds/") { &mut own } else { &mut of_subcharts };
-                apis.extend(documents.iter().flat_map(|one| defined_by(&one.root.to_json())));
+                apis.extend(documents.iter().flat_map(|object| defined_by(&object.root.to_json())));
             }
             all.provide(own, chart);
             all.of_subcharts = all.relevant(of_subcharts, chart);
@@ -85,7 +85,7 @@ impl Capabilities {
 
     /// Drops the APIs of subcharts that a trial run left out.
     pub(super) fn keep_rendered(&mut self, objects: &[Placed]) {
-        let rendered: BTreeSet<String> = objects.iter().flat_map(|one| defined_by(&one.node.to_json())).collect();
+        let rendered: BTreeSet<String> = objects.iter().flat_map(|object| defined_by(&object.node.to_json())).collect();
         self.of_subcharts.retain(|api| rendered.contains(api));
     }
 
@@ -123,15 +123,15 @@ impl Capabilities {
             );
             notes.push(chart.defect(path, 0, message).as_note());
         }
-        for one in objects {
-            let text = |field| one.node.get(field).and_then(Node::text).unwrap_or_default();
+        for object in objects {
+            let text = |field| object.node.get(field).and_then(Node::text).unwrap_or_default();
             let (version, minor) = (text("apiVersion"), self.minor);
             if builtin_apis::is_removed(version, text("kind"), minor) {
                 let message = format!(
                     "{}: Kubernetes 1.{minor} does not serve {version}; update the chart, or set render.kubeVersion",
-                    one.words()
+                    object.words()
                 );
-                notes.push(one.defect([], message).as_note());
+                notes.push(object.defect([], message).as_note());
             }
         }
         notes

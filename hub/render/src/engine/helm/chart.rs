@@ -1,4 +1,5 @@
-//! The files of a chart with all its subcharts, as Helm is to see them, and where each comes from.
+//! Assembles a chart with all its subcharts as Helm will read it, and maps its files back to the source for error
+//! messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,27 +12,25 @@ use super::archive::{Room, unpack};
 use crate::engine::input::{Files, below, join, resolve};
 use crate::engine::manifests::at_file;
 
-/// A chart and its subcharts.
 #[derive(Debug)]
 pub(super) struct Chart {
     /// By path in the chart; packed subcharts are unpacked.
     pub(super) files: Files,
-    /// Each chart of it, by its folder in the chart; the chart itself under the empty one.
+    /// The chart and each subchart, by folder. The top-level chart has the empty key.
     charts: BTreeMap<String, Declared>,
-    /// Where folders of the chart come from, for those whose place is not that of the folder above.
+    /// The source location of each folder that does not share its parent's.
     places: BTreeMap<String, Place>,
 }
 
-/// Where a chart lies in the source.
+/// The location of a chart in the source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Place {
-    /// A folder.
     Folder(String),
-    /// A packed chart, by the path of the archive.
+    /// The path of an archive.
     Archive(String),
 }
 
-/// What a Chart.yaml says.
+/// The relevant fields of a Chart.yaml.
 #[derive(Clone, Debug, Default)]
 struct Declared {
     name: String,
@@ -49,49 +48,45 @@ struct Dependency {
 }
 
 impl Chart {
-    /// Puts a chart together: packed subcharts are unpacked, and those of folders of the same
-    /// source (`repository: file://../x`) are where Helm looks for them.
-    ///
-    /// # Errors
-    /// Dependencies that are not there, archives that cannot be read, and limits.
+    /// Assembles a chart: unpacks archived subcharts, and copies local dependencies (`repository: file://../x`) into
+    /// `charts/`.
     pub(super) fn of(root: Place, files: Files, source: &Files) -> Result<Self, Vec<Defect>> {
         let mut chart =
             Self { files, charts: BTreeMap::new(), places: BTreeMap::from([(String::new(), root.clone())]) };
         let mut defects = Vec::new();
         if !chart.files.contains_key("Chart.yaml") {
             let (Place::Folder(file) | Place::Archive(file)) = root;
-            return Err(vec![at_file(&file, "is no chart: it has no Chart.yaml")]);
+            return Err(vec![at_file(&file, "not a Helm chart: Chart.yaml is missing")]);
         }
-        let mut room = Room::default();
-        if let Some(why) = chart.files.values().find_map(|bytes| room.take(bytes.len()).err()) {
+        let mut budget = Room::default();
+        if let Some(why) = chart.files.values().find_map(|bytes| budget.take(bytes.len()).err()) {
             return Err(vec![chart.defect("Chart.yaml", 0, why)]);
         }
         let mut pending = vec![(String::new(), 0)];
         while let Some((folder, depth)) = pending.pop() {
             if depth > limits::CHART_DEPTH_MAX {
-                let message = format!("has charts within charts, more than {} deep", limits::CHART_DEPTH_MAX);
+                let message = format!("subcharts are nested more than {} deep", limits::CHART_DEPTH_MAX);
                 defects.push(chart.defect(&join(&folder, "Chart.yaml"), 0, message));
                 break;
             }
             chart.charts.insert(folder.clone(), declared(&chart.files, &folder));
-            if let Err(defect) = chart.unpack_in(&folder, &mut room) {
+            if let Err(defect) = chart.unpack_in(&folder, &mut budget) {
                 defects.push(defect);
             }
-            if let Err(defect) = chart.bring_in(&folder, source, &mut room) {
+            if let Err(defect) = chart.bring_in(&folder, source, &mut budget) {
                 defects.push(defect);
                 break;
             }
             pending.extend(chart.children(&folder).into_iter().map(|child| (child, depth + 1)));
         }
-        // What could not be unpacked would be missing, too.
+        // A subchart that failed to unpack would also be reported as missing.
         if defects.is_empty() {
             defects.extend(chart.missing());
         }
         if defects.is_empty() { Ok(chart) } else { Err(defects) }
     }
 
-    /// Every template of the chart and its subcharts, by path in the chart. What Helm prints after
-    /// an install is none.
+    /// The templates of the chart and its subcharts, by path in the chart, except NOTES.txt.
     pub(super) fn templates(&self) -> impl Iterator<Item = (&str, &Arc<[u8]>)> {
         self.charts.keys().flat_map(|folder| {
             let templates = join(folder, "templates/");
@@ -110,26 +105,26 @@ impl Chart {
         })
     }
 
-    /// A defect in a file of the chart.
+    /// A defect in a file of the chart, located in the source.
     pub(super) fn defect(&self, path: &str, line: u32, message: String) -> Defect {
-        let holds =
+        let contains_path =
             |prefix: &str| prefix.is_empty() || path.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('/'));
-        let places = self.places.iter().filter(|(prefix, _)| holds(prefix));
-        let Some((prefix, place)) = places.max_by_key(|(prefix, _)| prefix.len()) else {
+        let locations = self.places.iter().filter(|(prefix, _)| contains_path(prefix));
+        let Some((prefix, location)) = locations.max_by_key(|(prefix, _)| prefix.len()) else {
             return Defect { line, ..at_file(path, message) };
         };
         let inside = path[prefix.len()..].trim_start_matches('/');
-        match place {
+        match location {
             Place::Folder(folder) => Defect { line, ..at_file(&join(folder, inside), message) },
             Place::Archive(file) if line == 0 => at_file(file, format!("{inside}: {message}")),
             Place::Archive(file) => at_file(file, format!("{inside}:{line}: {message}")),
         }
     }
 
-    /// The path in the chart of a file as Helm calls it: `app/charts/redis/templates/x.yaml`, by
-    /// the names of charts rather than by their folders.
-    pub(super) fn path_of(&self, called: &str) -> String {
-        let mut rest = called.split_once('/').map_or("", |(_, rest)| rest);
+    /// Translates a path in Helm's output, such as `app/charts/redis/templates/x.yaml`, to the path in the chart. Helm
+    /// uses chart names and aliases instead of folder names.
+    pub(super) fn path_of(&self, helm_path: &str) -> String {
+        let mut rest = helm_path.split_once('/').map_or("", |(_, rest)| rest);
         let mut folder = String::new();
         while let Some((name, inside)) = rest.strip_prefix("charts/").and_then(|rest| rest.split_once('/')) {
             let Some(child) = self.child(&folder, name) else { break };
@@ -139,9 +134,9 @@ impl Chart {
     }
 
     fn child(&self, folder: &str, name: &str) -> Option<String> {
-        let aliases = self.charts.get(folder).map(|one| one.dependencies.as_slice()).unwrap_or_default();
-        let real = aliases.iter().find(|one| one.alias.as_deref() == Some(name)).map_or(name, |one| &one.name);
-        self.children(folder).into_iter().find(|child| self.charts.get(child).is_some_and(|one| one.name == real))
+        let aliases = self.charts.get(folder).map(|entry| entry.dependencies.as_slice()).unwrap_or_default();
+        let real = aliases.iter().find(|entry| entry.alias.as_deref() == Some(name)).map_or(name, |entry| &entry.name);
+        self.children(folder).into_iter().find(|child| self.charts.get(child).is_some_and(|entry| entry.name == real))
     }
 
     /// The folders of the subcharts of a chart.
@@ -151,7 +146,7 @@ impl Chart {
         names.filter(|name| !name.contains('/')).map(|name| join(&charts, name)).collect()
     }
 
-    fn unpack_in(&mut self, folder: &str, room: &mut Room) -> Result<(), Defect> {
+    fn unpack_in(&mut self, folder: &str, budget: &mut Room) -> Result<(), Defect> {
         let charts = join(folder, "charts");
         let packed: Vec<String> = below(&self.files, &charts)
             .filter_map(|(name, _)| name.strip_suffix(".tgz").filter(|name| !name.contains('/')))
@@ -160,7 +155,7 @@ impl Chart {
         for name in packed {
             let (path, target) = (join(&charts, &format!("{name}.tgz")), join(&charts, &name));
             let Some(bytes) = self.files.remove(&path) else { continue };
-            let files = unpack(&bytes, room).map_err(|why| self.defect(&path, 0, why))?;
+            let files = unpack(&bytes, budget).map_err(|why| self.defect(&path, 0, why))?;
             let at = self.defect(&path, 0, String::new()).file;
             self.places.insert(target.clone(), Place::Archive(at));
             self.files.extend(files.into_iter().map(|(inside, bytes)| (join(&target, &inside), bytes)));
@@ -168,24 +163,25 @@ impl Chart {
         Ok(())
     }
 
-    /// Copies dependencies that are folders of the same source.
-    fn bring_in(&mut self, folder: &str, source: &Files, room: &mut Room) -> Result<(), Defect> {
-        let Some(Place::Folder(place)) = self.places.get(folder).cloned() else { return Ok(()) };
+    /// Copies local dependencies into `charts/`.
+    fn bring_in(&mut self, folder: &str, source: &Files, budget: &mut Room) -> Result<(), Defect> {
+        let Some(Place::Folder(location)) = self.places.get(folder).cloned() else { return Ok(()) };
         let Some(Declared { file, dependencies, .. }) = self.charts.get(folder).cloned() else { return Ok(()) };
         let children = self.children(folder);
         let mut vendored: BTreeSet<String> = children.iter().map(|child| declared(&self.files, child).name).collect();
         for dependency in dependencies {
-            let local = dependency.repository.strip_prefix("file://").and_then(|path| resolve(&place, path));
+            let local = dependency.repository.strip_prefix("file://").and_then(|path| resolve(&location, path));
             let Some(local) = local.filter(|_| !vendored.contains(&dependency.name)) else { continue };
             let target = join(&join(folder, "charts"), &dependency.name);
-            let mut is_there = false;
+            let mut exists = false;
             for (inside, bytes) in below(source, &local) {
-                room.take(bytes.len())
-                    .map_err(|why| self.defect(&file, dependency.line, format!("this dependency {why}")))?;
+                budget
+                    .take(bytes.len())
+                    .map_err(|why| self.defect(&file, dependency.line, format!("cannot add this dependency: {why}")))?;
                 self.files.insert(join(&target, inside), bytes.clone());
-                is_there = true;
+                exists = true;
             }
-            if is_there {
+            if exists {
                 vendored.insert(declared(&self.files, &target).name);
                 self.places.insert(target, Place::Folder(local));
             }
@@ -197,9 +193,9 @@ impl Chart {
         let mut defects = Vec::new();
         for (folder, chart) in self.charts.iter().filter(|(_, chart)| !chart.dependencies.is_empty()) {
             let children = self.children(folder);
-            let name = |child: &String| self.charts.get(child).map(|one| &*one.name);
+            let name = |child: &String| self.charts.get(child).map(|entry| &*entry.name);
             let vendored: BTreeSet<&str> = children.iter().filter_map(name).collect();
-            for dependency in chart.dependencies.iter().filter(|one| !vendored.contains(&*one.name)) {
+            for dependency in chart.dependencies.iter().filter(|entry| !vendored.contains(&*entry.name)) {
                 let name = &dependency.name;
                 let message = format!(
                     "dependency {name} is not in charts/, and is not pinned; give it an https:// or oci:// \
@@ -214,16 +210,16 @@ impl Chart {
 
 /// The names of the charts in a chart's `charts/`. [`Chart::of`] reports archives that cannot be read.
 pub(super) fn vendored_names(files: &Files, folder: &str) -> BTreeSet<String> {
-    let (charts, mut room) = (join(folder, "charts"), Room::default());
+    let (charts, mut budget) = (join(folder, "charts"), Room::default());
     let names = below(files, &charts).filter_map(|(path, bytes)| match path.split_once('/') {
         Some((child, "Chart.yaml")) => Some(declared(files, &join(&charts, child)).name),
-        None if path.ends_with(".tgz") => Some(declared(&unpack(bytes, &mut room).ok()?, "").name),
+        None if path.ends_with(".tgz") => Some(declared(&unpack(bytes, &mut budget).ok()?, "").name),
         _ => None,
     });
     names.collect()
 }
 
-/// Reads what a chart says of itself, as far as it can be read; Helm says what is wrong with it.
+/// Reads a chart's metadata as far as possible. Errors are left for Helm to report.
 fn declared(files: &Files, folder: &str) -> Declared {
     let read = |name: &str| {
         let path = join(folder, name);
@@ -232,7 +228,7 @@ fn declared(files: &Files, folder: &str) -> Declared {
     };
     let Some((path, root)) = read("Chart.yaml") else { return Declared::default() };
     let name = root.get("name").and_then(Node::text).unwrap_or_default().to_owned();
-    // Charts of the first format have their dependencies beside them.
+    // Charts with `apiVersion: v1` list their dependencies in requirements.yaml.
     let (file, dependencies) = match root.get("dependencies") {
         None => read("requirements.yaml").map_or((path, Vec::new()), |(path, root)| (path, dependencies(&root))),
         Some(_) => (path, dependencies(&root)),
@@ -243,11 +239,11 @@ fn declared(files: &Files, folder: &str) -> Declared {
 fn dependencies(root: &Node) -> Vec<Dependency> {
     let Some(Data::List(items)) = root.get("dependencies").map(|node| &node.data) else { return Vec::new() };
     let text = |node: &Node, field| node.get(field).and_then(Node::text).map(ToOwned::to_owned);
-    let one = |node: &Node| {
+    let entry = |node: &Node| {
         let (alias, repository) = (text(node, "alias"), text(node, "repository").unwrap_or_default());
         Some(Dependency { name: text(node, "name")?, alias, repository, line: node.line })
     };
-    items.iter().filter_map(one).collect()
+    items.iter().filter_map(entry).collect()
 }
 
 #[cfg(test)]
@@ -266,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn subcharts_are_found_by_name_and_alias() {
+    fn finds_subcharts_by_name_and_alias() {
         let chart = chart(&[
             ("app/Chart.yaml", "name: app\ndependencies:\n- {name: redis, alias: cache}\n"),
             ("app/charts/folder/Chart.yaml", "name: redis\n"),
@@ -280,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_of_the_same_source_are_dependencies() {
+    fn copies_local_dependencies() {
         let chart = chart(&[
             ("app/Chart.yaml", "name: app\ndependencies:\n- {name: lib, repository: 'file://../lib'}\n"),
             ("lib/Chart.yaml", "name: lib\n"),
@@ -293,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn dependencies_that_are_not_there_have_a_line() {
+    fn reports_line_of_missing_dependency() {
         let defects = chart(&[
             ("app/Chart.yaml", "name: app\ndependencies:\n- name: a\n- name: redis\n"),
             ("app/charts/a/Chart.yaml", "name: a"),
@@ -304,20 +300,20 @@ mod tests {
     }
 
     #[test]
-    fn dependencies_together_have_one_limit() {
+    fn dependencies_share_one_limit() {
         let many: String = (0..20).map(|at| format!("- {{name: lib{at}, repository: 'file://../lib'}}\n")).collect();
         let mut list = vec![("app/Chart.yaml".to_owned(), format!("name: app\ndependencies:\n{many}"))];
         list.push(("lib/Chart.yaml".to_owned(), "name: lib".to_owned()));
         list.extend((0..1_000).map(|at| (format!("lib/f{at}"), String::new())));
         let list: Vec<(&str, &str)> = list.iter().map(|(path, text)| (&**path, &**text)).collect();
         let defects = chart(&list).unwrap_err();
-        // The tenth of them is too much, and what follows is not even copied.
+        // The tenth dependency exceeds the limit, and later ones are not copied.
         assert_eq!((&*defects[0].file, defects[0].line), ("app/Chart.yaml", 12), "{defects:?}");
-        assert!(defects[0].message.contains("is more than 10000 files"), "{defects:?}");
+        assert!(defects[0].message.contains("have more than 10000 files"), "{defects:?}");
     }
 
     #[test]
-    fn charts_that_hold_each_other_end() {
+    fn dependency_cycle_stops_at_depth_limit() {
         let defects = chart(&[
             ("app/Chart.yaml", "name: app\ndependencies:\n- {name: b, repository: 'file://../b'}\n"),
             ("b/Chart.yaml", "name: b\ndependencies:\n- {name: app, repository: 'file://../app'}\n"),

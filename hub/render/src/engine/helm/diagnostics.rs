@@ -1,12 +1,11 @@
-//! What Helm says when it fails: the template and the line, out of the many that it names.
+//! Extracts the template, line and message from Helm's error output.
 
 use crate::redact::discreet;
 
-/// A file as Helm calls it, and the line, from 1; 0 where it names none. `None` where it names no
-/// file of a chart.
+/// The template that failed, as Helm names it, and the line (0 if unknown). `None` if the error names no chart file.
 pub(super) fn place(text: &str) -> Option<(String, u32)> {
     let mut words = text.split_whitespace().filter_map(file_and_line);
-    // The last is the innermost: templates include each other.
+    // Templates include each other, and the last one named is the innermost.
     let with_line = words.clone().rfind(|(_, line)| *line > 0);
     with_line.or_else(|| words.next_back())
 }
@@ -22,13 +21,13 @@ fn file_and_line(word: &str) -> Option<(String, u32)> {
     Some((path.to_owned(), parts.next().and_then(|line| line.parse().ok()).unwrap_or_default()))
 }
 
-/// The line that a reader of YAML names.
+/// The line number in a YAML parse error; 0 if there is none.
 pub(super) fn yaml_line(text: &str) -> u32 {
     let after = text.split("yaml: line ").nth(1).unwrap_or_default();
     after.split(|letter: char| !letter.is_ascii_digit()).next().and_then(|line| line.parse().ok()).unwrap_or_default()
 }
 
-/// Without what is for people at a terminal.
+/// The redacted error on one line, without Helm's warnings and its `--debug` hint.
 pub(super) fn words(text: &str) -> String {
     let text = discreet(text);
     let lines = text.lines().filter(|line| {
@@ -48,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn the_innermost_template_is_named() {
+    fn finds_innermost_template() {
         let at = |path: &str, line| Some((path.to_owned(), line));
         assert_eq!(
             found(
@@ -70,13 +69,13 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_yaml() {
+    fn finds_yaml_error_line() {
         assert_eq!(yaml_line("error converting YAML to JSON: yaml: line 12: did not find"), 12);
         assert_eq!(yaml_line("no line"), 0);
     }
 
     #[test]
-    fn words_are_for_people() {
+    fn strips_prefix_and_debug_hint() {
         assert_eq!(words("Error: it is\n bad\n\nUse --debug flag to render out invalid YAML\n"), "it is bad");
     }
 }

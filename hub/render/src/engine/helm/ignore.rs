@@ -1,35 +1,33 @@
-//! `.helmignore`: which files of a chart Helm does not load, by Helm's own rules.
+//! Evaluates `.helmignore` by Helm's rules.
 
 use globset::{GlobBuilder, GlobMatcher};
 
-/// The file with the rules, in the folder of the chart.
 const FILE: &str = ".helmignore";
-/// A rule that Helm adds.
+/// A rule that Helm always adds.
 const HIDDEN_TEMPLATES: &str = "templates/.?*";
 
-/// What a chart leaves out.
 pub(super) struct Ignored {
     rules: Vec<Rule>,
 }
 
 struct Rule {
     glob: GlobMatcher,
-    /// Leaves out what does not match.
+    /// Ignores the paths that do not match.
     negated: bool,
     only_folders: bool,
-    /// The whole path counts rather than the last part of it.
+    /// Matches the whole path instead of its last component.
     whole: bool,
 }
 
 impl Ignored {
-    /// The rules of a chart, whose files are found by their path in it.
+    /// Parses the rules. `read` returns a file by its path in the chart.
     pub(super) fn of<'a>(read: impl FnOnce(&str) -> Option<&'a [u8]>) -> Self {
         let text = read(FILE).map(String::from_utf8_lossy).unwrap_or_default();
-        // What Helm refuses as a rule, it says itself.
+        // Invalid rules are left for Helm to report.
         Self { rules: text.lines().chain([HIDDEN_TEMPLATES]).filter_map(rule).collect() }
     }
 
-    /// Whether a file is left out, or a folder that it lies in.
+    /// Whether a file or one of its parent folders is ignored.
     pub(super) fn has(&self, path: &str) -> bool {
         let folders = path.match_indices('/').map(|(at, _)| (&path[..at], true));
         folders.chain([(path, false)]).any(|(path, is_folder)| self.matches(path, is_folder))
@@ -38,11 +36,11 @@ impl Ignored {
     fn matches(&self, path: &str, is_folder: bool) -> bool {
         self.rules.iter().any(|rule| {
             let name = if rule.whole { path } else { path.rsplit('/').next().unwrap_or(path) };
-            let fits = rule.glob.is_match(name);
+            let is_match = rule.glob.is_match(name);
             match (rule.negated, rule.only_folders && !is_folder) {
-                (true, not_for_files) => not_for_files || !fits,
+                (true, not_for_files) => not_for_files || !is_match,
                 (false, true) => false,
-                (false, false) => fits,
+                (false, false) => is_match,
             }
         })
     }
@@ -71,14 +69,14 @@ mod tests {
     }
 
     #[test]
-    fn rules_are_those_of_helm() {
+    fn follows_helm_rules() {
         let paths = ["Chart.yaml", "a.png", "img/b.png", "img/deep/c.png", "docs/x.md", "templates/.swp"];
         assert_eq!(left_out("# nothing\n\n", &paths), ["templates/.swp"]);
         assert_eq!(left_out("*.png", &paths), ["a.png", "img/b.png", "img/deep/c.png", "templates/.swp"]);
         assert_eq!(left_out("/*.png", &paths), ["a.png", "templates/.swp"]);
         assert_eq!(left_out("img/*.png\ndocs/", &paths), ["img/b.png", "docs/x.md", "templates/.swp"]);
         assert_eq!(left_out("img", &paths), ["img/b.png", "img/deep/c.png", "templates/.swp"]);
-        assert_eq!(left_out("Chart.yaml/", &paths), ["templates/.swp"], "a file is no folder");
+        assert_eq!(left_out("Chart.yaml/", &paths), ["templates/.swp"], "a folder rule does not match a file");
         assert_eq!(left_out("[", &paths), ["templates/.swp"]);
     }
 }

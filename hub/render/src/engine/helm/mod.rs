@@ -1,4 +1,4 @@
-//! `helm template`, as a rendering: its input laid out, its output read, and the same twice.
+//! Renders a chart with `helm template`. Helm runs twice, so that generated values show up as differences.
 
 mod archive;
 mod builtin_apis;
@@ -32,34 +32,31 @@ use capabilities::Capabilities;
 use chart::{Chart, Place};
 use ignore::Ignored;
 
-/// Where the chart is laid out.
+/// The chart's folder in the work directory.
 const CHART: &str = "chart";
-/// Between two renderings of a chart that asks for the time, which is mostly written in seconds.
+/// The pause between the two runs of a chart that uses the time, which usually has a resolution of one second.
 const CLOCK_STEP: Duration = Duration::from_millis(1_100);
 
-/// The objects of a chart.
-///
-/// # Errors
-/// All that is wrong with the chart, its values, or Helm.
+/// Renders a chart into objects.
 pub(crate) fn objects(
-    runs: Runs<'_>,
+    runner: Runs<'_>,
     input: &RenderInput,
     helm: &Helm,
     read: Read<'_>,
     notes: &mut Vec<Defect>,
     generated: &mut crate::GeneratedValues,
 ) -> Result<Vec<Placed>, Unrendered> {
-    let place = match &helm.chart {
+    let location = match &helm.chart {
         Where::Folder(folder) => Place::Folder(folder.clone()),
         Where::Archive { digest, .. } => Place::Archive(archive_path(digest)),
     };
-    let (Place::Folder(file) | Place::Archive(file)) = &place;
-    runs.programs.require(Tool::Helm, file)?;
-    // Packed charts and values are read before there is a chart that could say where they lie.
+    let (Place::Folder(file) | Place::Archive(file)) = &location;
+    runner.programs.require(Tool::Helm, file)?;
+    // Archives and values files are checked for Git LFS pointers now, and other files once `.helmignore` is known.
     let mut files =
         input::collect(input, read, |path| path.ends_with(".tgz") || helm.values_files.iter().any(|one| one == path))?;
     add_subcharts(input, &mut files, read)?;
-    let own = match &place {
+    let own = match &location {
         Place::Folder(folder) => below(&files, folder).map(|(path, bytes)| (path.to_owned(), bytes.clone())).collect(),
         Place::Archive(path) => {
             let bytes = read(path).ok_or_else(|| not_fetched(path))?;
@@ -67,35 +64,35 @@ pub(crate) fn objects(
             unpacked.map_err(|why| vec![at_file(path, why)])?
         }
     };
-    let mut chart = Chart::of(place.clone(), own, &files)?;
+    let mut chart = Chart::of(location.clone(), own, &files)?;
     refuse_pointers(&chart)?;
     refuse_ciphertext(helm, &chart, &files)?;
     check_lookups(helm, &chart, notes)?;
     let mut capabilities = Capabilities::of(helm, &chart);
     if capabilities.has_open_questions() {
-        capabilities.provide(providers::apis(runs, input, read)?, &chart);
+        capabilities.provide(providers::apis(runner, input, read)?, &chart);
     }
     capabilities.hide_unserved(&mut chart);
-    let work = runs.programs.work().map_err(|failure| failed(Tool::Helm, file, &failure))?;
-    lay_out(&work, input, helm, &chart, &files)?;
+    let work_dir = runner.programs.work().map_err(|failure| failed(Tool::Helm, file, &failure))?;
+    lay_out(&work_dir, input, helm, &chart, &files)?;
     let run_with = |capabilities: &Capabilities| {
         let args = arguments(input, helm, &capabilities.list());
-        let printed = runs.run(Tool::Helm, input.tools.helm.as_deref(), &work, args);
-        printed.map_err(|failure| complain(&failure, &chart, &work, file))
+        let output = runner.run(Tool::Helm, input.tools.helm.as_deref(), &work_dir, args);
+        output.map_err(|failure| complain(&failure, &chart, &work_dir, file))
     };
     if capabilities.depends_on_subcharts() {
         capabilities.keep_rendered(&parse(&run_with(&capabilities)?, &chart, &mut Vec::new())?);
     }
     let run = || run_with(&capabilities);
-    let once = run()?;
+    let first_output = run()?;
     if chart.templates().any(|(_, bytes)| !calls(bytes, &["now", "ago"]).is_empty()) {
         thread::sleep(CLOCK_STEP);
     }
-    let again = run()?;
-    let mut objects = parse(&once, &chart, notes)?;
+    let second_output = run()?;
+    let mut objects = parse(&first_output, &chart, notes)?;
     notes.extend(capabilities.notes(&chart, &objects));
-    if once != again {
-        let second = parse(&again, &chart, &mut Vec::new())?;
+    if first_output != second_output {
+        let second = parse(&second_output, &chart, &mut Vec::new())?;
         notes.extend(crate::generated::mask(&mut objects, &second, generated).map_err(|defect| vec![defect])?);
     }
     Ok(objects)
@@ -111,7 +108,7 @@ pub(crate) fn version_of(archive: &[u8]) -> Option<String> {
 }
 
 fn not_fetched(path: &str) -> Unrendered {
-    Unrendered::passing(at_file(path, "the chart is not there"))
+    Unrendered::passing(at_file(path, "the chart's archive has not been fetched"))
 }
 
 /// Puts pinned dependencies where `helm dependency build` would. A chart that is already in `charts/` wins.
@@ -142,17 +139,17 @@ fn refuse_ciphertext(helm: &Helm, chart: &Chart, files: &Files) -> Result<(), Ve
     if defects.is_empty() { Ok(()) } else { Err(defects) }
 }
 
-/// Pointers of Git LFS among what Helm loads: a template may ask for any file of its chart.
+/// Rejects Git LFS pointers in every file that Helm loads, because a template can read any of them.
 fn refuse_pointers(chart: &Chart) -> Result<(), Vec<Defect>> {
     let ignored = Ignored::of(|path| chart.files.get(path).map(AsRef::as_ref));
     let pointers = chart.files.iter().filter(|(path, bytes)| input::is_pointer(bytes) && !ignored.has(path));
-    let message = format!("{}, or leave it out with .helmignore", input::POINTER);
+    let message = format!("{}, or list it in .helmignore", input::POINTER);
     let defects: Vec<Defect> = pointers.map(|(path, _)| chart.defect(path, 1, message.clone())).collect();
     if defects.is_empty() { Ok(()) } else { Err(defects) }
 }
 
-fn calls(bytes: &[u8], words: &[&'static str]) -> Vec<(u32, &'static str)> {
-    scan::calls(&String::from_utf8_lossy(bytes), words)
+fn calls(bytes: &[u8], message: &[&'static str]) -> Vec<(u32, &'static str)> {
+    scan::calls(&String::from_utf8_lossy(bytes), message)
 }
 
 fn check_lookups(helm: &Helm, chart: &Chart, notes: &mut Vec<Defect>) -> Result<(), Vec<Defect>> {
@@ -163,7 +160,8 @@ fn check_lookups(helm: &Helm, chart: &Chart, notes: &mut Vec<Defect>) -> Result<
     };
     if helm.lookup == Lookup::Refuse {
         let defects: Vec<Defect> =
-            found("calls lookup, which the bundle refuses; set `lookup: empty` to allow it").collect();
+            found("the template calls lookup, but the bundle has `lookup: refuse`; set `lookup: empty` to allow it")
+                .collect();
         return if defects.is_empty() { Ok(()) } else { Err(defects) };
     }
     if !helm.is_lookup_explicit {
@@ -189,64 +187,66 @@ fn arguments(input: &RenderInput, helm: &Helm, api_versions: &[&str]) -> Vec<Str
     args.extend(["--api-versions".to_owned(), api_versions.join(",")]);
     let values = helm.values_files.len() + helm.values.len();
     args.extend((0..values).flat_map(|number| ["--values".to_owned(), values_path(number)]));
-    // No name is taken for a flag.
+    // `--` keeps a release name from being parsed as a flag.
     args.extend(["--".to_owned(), helm.release.clone(), CHART.to_owned()]);
     args
 }
 
-/// Writes the chart and the values, in which early variables are bound.
-fn lay_out(work: &Work, input: &RenderInput, helm: &Helm, chart: &Chart, files: &Files) -> Result<(), Unrendered> {
+/// Writes the chart and the values to the work directory, with early variables substituted.
+fn lay_out(work_dir: &Work, input: &RenderInput, helm: &Helm, chart: &Chart, files: &Files) -> Result<(), Unrendered> {
     let early = Early::of(&input.early).with_syntax(&input.settings.binds);
-    let mut laid: BTreeMap<String, Vec<u8>> = BTreeMap::new();
+    let mut values_files: BTreeMap<String, Vec<u8>> = BTreeMap::new();
     for (number, path) in helm.values_files.iter().enumerate() {
         let Some(bytes) = files.get(path) else {
-            return Err(vec![at_file(path, "is named as a file of values, and is not in the source")].into());
+            return Err(
+                vec![at_file(path, "the values file is not in the source; commit it, or correct its path")].into()
+            );
         };
         let bound = if early.may_be_in(bytes) {
             early.values_file(bytes).map_err(|(line, why)| vec![Defect { line, ..at_file(path, why) }])?
         } else {
             bytes.to_vec()
         };
-        laid.insert(values_path(number), bound);
+        values_files.insert(values_path(number), bound);
     }
     for (number, values) in (helm.values_files.len()..).zip(&helm.values) {
         let bound = early.json(&Json::Object(values.clone()));
-        let bound = bound.map_err(|why| vec![at_file(&input.path, format!("values of the bundle: {why}"))])?;
-        laid.insert(values_path(number), bound.to_string().into_bytes());
+        let bound = bound.map_err(|why| vec![at_file(&input.path, format!("in the bundle's values: {why}"))])?;
+        values_files.insert(values_path(number), bound.to_string().into_bytes());
     }
     let chart = chart.files.iter().map(|(path, bytes)| (format!("{CHART}/{path}"), bytes.as_ref()));
-    let values = laid.iter().map(|(path, bytes)| (path.clone(), bytes.as_slice()));
+    let values = values_files.iter().map(|(path, bytes)| (path.clone(), bytes.as_slice()));
     for (path, bytes) in chart.chain(values) {
-        work.lay_out(&path, bytes).map_err(|error| not_laid_out(&input.path, Tool::Helm, &error))?;
+        work_dir.lay_out(&path, bytes).map_err(|error| not_laid_out(&input.path, Tool::Helm, &error))?;
     }
     Ok(())
 }
 
-fn complain(failure: &Failure, chart: &Chart, work: &Work, file: &str) -> Unrendered {
+fn complain(failure: &Failure, chart: &Chart, work_dir: &Work, file: &str) -> Unrendered {
     let Failure::Complaint(text) = failure else { return failed(Tool::Helm, file, failure) };
-    let words = diagnostics::words(&work.strip(text));
-    if let Some((called, line)) = diagnostics::place(text) {
-        return vec![chart.defect(&chart.path_of(&called), line, words)].into();
+    let message = diagnostics::words(&work_dir.strip(text));
+    if let Some((helm_path, line)) = diagnostics::place(text) {
+        return vec![chart.defect(&chart.path_of(&helm_path), line, message)].into();
     }
-    // The chart's own files that are no templates.
+    // Errors in chart files other than templates.
     let own = [("values.schema.json", "specifications of the schema"), ("values.yaml", "values.yaml")];
-    let own = own.into_iter().find(|(_, words)| text.contains(words)).map(|(name, _)| name);
+    let own = own.into_iter().find(|(_, message)| text.contains(message)).map(|(name, _)| name);
     match own.filter(|name| chart.files.contains_key(*name)) {
-        Some(name) => vec![chart.defect(name, diagnostics::yaml_line(text), words)].into(),
-        None => vec![chart.defect("Chart.yaml", 0, words)].into(),
+        Some(name) => vec![chart.defect(name, diagnostics::yaml_line(text), message)].into(),
+        None => vec![chart.defect("Chart.yaml", 0, message)].into(),
     }
 }
 
-/// Reads what Helm printed; comments say which template each document comes from.
-fn parse(printed: &[u8], chart: &Chart, notes: &mut Vec<Defect>) -> Result<Vec<Placed>, Vec<Defect>> {
-    let text = String::from_utf8_lossy(printed);
+/// Parses Helm's output. Its `# Source:` comments name the template of each document.
+fn parse(output: &[u8], chart: &Chart, notes: &mut Vec<Defect>) -> Result<Vec<Placed>, Vec<Defect>> {
+    let text = String::from_utf8_lossy(output);
     let sources: BTreeMap<u32, &str> =
         (1..).zip(text.lines()).filter_map(|(line, text)| Some((line, text.strip_prefix("# Source: ")?))).collect();
     let file_of = |line| {
-        let called = sources.range(..=line).next_back().map_or("", |(_, called)| *called);
-        chart.defect(&chart.path_of(called.trim()), 0, String::new()).file
+        let helm_path = sources.range(..=line).next_back().map_or("", |(_, helm_path)| *helm_path);
+        chart.defect(&chart.path_of(helm_path.trim()), 0, String::new()).file
     };
-    output::read_chart(printed, file_of, notes)
+    output::read_chart(output, file_of, notes)
 }
 
 #[cfg(test)]
@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_keep_their_order() {
+    fn passes_values_in_order() {
         let mut input = RenderInput::default();
         input.settings.namespace = Some("shop".into());
         let helm = Helm {
@@ -264,8 +264,8 @@ mod tests {
             kube_version: "1.33".into(),
             ..Helm::default()
         };
-        let words = "template --include-crds --namespace shop --kube-version 1.33 --api-versions x/v1 \
+        let message = "template --include-crds --namespace shop --kube-version 1.33 --api-versions x/v1 \
                      --values values/0000.yaml --values values/0001.yaml -- web chart";
-        assert_eq!(arguments(&input, &helm, &["x/v1"]).join(" "), words);
+        assert_eq!(arguments(&input, &helm, &["x/v1"]).join(" "), message);
     }
 }

@@ -1,12 +1,12 @@
-//! Calls of functions in templates, found without running them.
+//! Finds function calls in Go templates without executing them.
 
-/// Which of the functions a template calls, each with its line. What stands in comments, in strings
-/// and outside of actions is no call, and neither is a field or a variable of that name.
-pub(super) fn calls<'w>(template: &str, words: &[&'w str]) -> Vec<(u32, &'w str)> {
+/// The calls to any of `functions`, each with its line. Ignores comments, strings, text outside actions, and fields or
+/// variables of the same name.
+pub(super) fn calls<'w>(template: &str, functions: &[&'w str]) -> Vec<(u32, &'w str)> {
     let mut found = Vec::new();
     let mut rest = Cursor { text: template, line: 1 };
     while rest.skip_past("{{") {
-        action(&mut rest, words, &mut found);
+        action(&mut rest, functions, &mut found);
     }
     found
 }
@@ -17,11 +17,11 @@ struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    /// Goes behind the next occurrence; `false` at the end.
-    fn skip_past(&mut self, mark: &str) -> bool {
-        match self.text.find(mark) {
+    /// Advances past the next `delimiter`; `false` if there is none.
+    fn skip_past(&mut self, delimiter: &str) -> bool {
+        match self.text.find(delimiter) {
             Some(at) => {
-                self.skip(at + mark.len());
+                self.skip(at + delimiter.len());
                 true
             }
             None => {
@@ -31,7 +31,6 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Goes on by so many bytes.
     fn skip(&mut self, bytes: usize) -> &'a str {
         let (before, after) = self.text.split_at(bytes);
         self.line = self.line.saturating_add(u32::try_from(before.matches('\n').count()).unwrap_or(u32::MAX));
@@ -39,15 +38,15 @@ impl<'a> Cursor<'a> {
         before
     }
 
-    /// Goes behind the end of a quoted text; backslashes hide quotes in all but raw ones.
+    /// Advances past a quoted string. Backslashes escape quotes, except in raw strings.
     fn skip_quoted(&mut self, quote: char) {
-        let mut hidden = false;
-        for (at, letter) in self.text.char_indices().skip(1) {
-            match letter {
-                _ if hidden => hidden = false,
-                '\\' if quote != '`' => hidden = true,
-                _ if letter == quote => {
-                    self.skip(at + letter.len_utf8());
+        let mut is_escaped = false;
+        for (at, character) in self.text.char_indices().skip(1) {
+            match character {
+                _ if is_escaped => is_escaped = false,
+                '\\' if quote != '`' => is_escaped = true,
+                _ if character == quote => {
+                    self.skip(at + character.len_utf8());
                     return;
                 }
                 _ => {}
@@ -57,31 +56,31 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// From behind `{{` to behind `}}`.
-fn action<'w>(rest: &mut Cursor<'_>, words: &[&'w str], found: &mut Vec<(u32, &'w str)>) {
+/// Scans one action, from after `{{` to after `}}`.
+fn action<'w>(rest: &mut Cursor<'_>, functions: &[&'w str], found: &mut Vec<(u32, &'w str)>) {
     let mut before = ' ';
-    while let Some(letter) = rest.text.chars().next() {
+    while let Some(character) = rest.text.chars().next() {
         if rest.text.starts_with("}}") {
             rest.skip(2);
             return;
         }
         if rest.text.starts_with("/*") {
             rest.skip_past("*/");
-        } else if matches!(letter, '"' | '\'' | '`') {
-            rest.skip_quoted(letter);
-        } else if letter == '_' || letter.is_alphabetic() {
-            let end = rest.text.find(|one: char| one != '_' && !one.is_alphanumeric()).unwrap_or(rest.text.len());
+        } else if matches!(character, '"' | '\'' | '`') {
+            rest.skip_quoted(character);
+        } else if character == '_' || character.is_alphabetic() {
+            let end = rest.text.find(|next: char| next != '_' && !next.is_alphanumeric()).unwrap_or(rest.text.len());
             let line = rest.line;
             let word = rest.skip(end);
             if !matches!(before, '.' | '$')
-                && let Some(known) = words.iter().find(|known| **known == word)
+                && let Some(known) = functions.iter().find(|known| **known == word)
             {
                 found.push((line, *known));
             }
         } else {
-            rest.skip(letter.len_utf8());
+            rest.skip(character.len_utf8());
         }
-        before = letter;
+        before = character;
     }
 }
 
@@ -94,14 +93,14 @@ mod tests {
     }
 
     #[test]
-    fn calls_have_lines() {
+    fn reports_line_of_each_call() {
         assert_eq!(lookups("a\n{{ $x := lookup \"v1\" \"Secret\" \"\" \"\" }}\n{{- if (lookup `v1`) }}"), [2, 3]);
         assert_eq!(lookups("{{ include \"x\" .\n | lookup }}"), [2]);
         assert_eq!(calls("{{now | date \"2006\"}}", &["lookup", "now"]), [(1, "now")]);
     }
 
     #[test]
-    fn other_words_are_no_calls() {
+    fn ignores_names_that_are_not_calls() {
         for template in [
             "lookup",
             "# lookup {{ .Values.a }}",
@@ -117,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_that_do_not_end_are_read_to_their_end() {
+    fn handles_unterminated_templates() {
         for template in ["{{", "{{ \"", "{{ /* ", "{{ lookup", "{{ 'ä"] {
             calls(template, &["lookup"]);
         }

@@ -1,13 +1,13 @@
-//! What Kustomize says when it fails: nested sentences, with what matters at the end.
+//! Extracts the cause from Kustomize's errors, which are long chains with the cause at the end.
 
 use crate::redact::discreet;
 
-/// What Kustomize asks for where a kustomization has charts.
+/// Kustomize's error for a kustomization with `helmCharts`.
 const ENABLE_HELM: &str = "must specify --enable-helm";
 
-/// Everything that is quoted, and what it does not say that it means, in the order of the text.
+/// The quoted or implied names in an error, which help to locate it in the source.
 pub(super) fn names(text: &str) -> Vec<&str> {
-    // Quotes nest without regard to that they do: what stands between any two of one kind counts.
+    // Kustomize nests quotes without escaping them, so take the text between any two quotes of the same kind.
     let mut names: Vec<&str> = Vec::new();
     for quote in ['\'', '"'] {
         let parts: Vec<&str> = text.split(quote).collect();
@@ -20,43 +20,46 @@ pub(super) fn names(text: &str) -> Vec<&str> {
     names
 }
 
-/// The line that a reader of YAML names.
+/// The line number in a YAML parse error; 0 if there is none.
 pub(super) fn yaml_line(text: &str) -> u32 {
     let after = text.split("Kustomization: yaml: line ").nth(1).unwrap_or_default();
-    after.split(|letter: char| !letter.is_ascii_digit()).next().and_then(|line| line.parse().ok()).unwrap_or_default()
+    after
+        .split(|character: char| !character.is_ascii_digit())
+        .next()
+        .and_then(|line| line.parse().ok())
+        .unwrap_or_default()
 }
 
-/// What is wrong, for people.
+/// The redacted error, reworded for the common cases.
 pub(super) fn words(text: &str) -> String {
     let text = discreet(text);
     let text = text.trim().trim_start_matches("Error: ");
     let between = |from: &str, to: &str| text.split(from).nth(1)?.split(to).next().map(ToOwned::to_owned);
-    let shown = if let Some(file) = between("security; file '", "'") {
+    let message = if let Some(file) = between("security; file '", "'") {
         format!(
-            "file {file} is outside of the kustomization's folder, from where Kustomize takes folders with a \
-             kustomization.yaml only; move it, or make it a base"
+            "file {file} is outside the kustomization's folder, where Kustomize accepts only folders with a \
+                 kustomization.yaml; move the file, or make it a base"
         )
     } else if text.contains("cycle detected") {
-        format!(
-            "kustomizations name each other in a circle: {}",
-            text.rsplit("cycle detected: ").next().unwrap_or(text)
-        )
+        format!("kustomization cycle: {}", text.rsplit("cycle detected: ").next().unwrap_or(text))
     } else if text.contains("external plugins disabled") || text.contains("alpha plugins") {
         format!(
-            "needs a plugin, which would run a program and is not allowed here: {}",
+            "the kustomization needs a plugin that runs a program, which Drover does not allow: {}",
             text.rsplit(": ").next().unwrap_or(text)
         )
     } else if text.contains("no 'git' program on path") || text.contains("URL is a git repository") {
         let address = between("accumulating resources from '", "'").unwrap_or_default();
-        format!("{address} is remote: nothing is fetched while rendering; copy it into the repository")
+        format!("{address} is remote, and nothing is fetched during rendering; copy it into the repository")
     } else if text.contains(ENABLE_HELM) {
-        "would have Kustomize fetch and run Helm, which is not carried out; make the chart a bundle of its own".into()
+        "Kustomize would fetch a chart and run Helm, which Drover does not allow; make the chart a separate \
+             bundle"
+            .into()
     } else if let Some(file) = between("evalsymlink failure on '", "'") {
-        format!("names {file}, which is not in the source, or is a link")
+        format!("{file} is not in the source, or is a symbolic link")
     } else {
         text.to_owned()
     };
-    crate::manifest::output::shown(&shown)
+    crate::manifest::output::shown(&message)
 }
 
 #[cfg(test)]
@@ -64,19 +67,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_matters_is_said() {
+    fn extracts_the_cause() {
         let missing = "Error: accumulating resources: accumulation err='accumulating resources from 'nope.yaml': evalsymlink \
                        failure on 'o/nope.yaml' : lstat o/nope.yaml: no such file or directory': must build at directory: \
                        not a valid directory: evalsymlink failure on 'o/nope.yaml' : lstat o/nope.yaml: no such file";
-        assert_eq!(words(missing), "names o/nope.yaml, which is not in the source, or is a link");
+        assert_eq!(words(missing), "o/nope.yaml is not in the source, or is a symbolic link");
         assert!(names(missing).contains(&"nope.yaml"));
         let outside = "Error: accumulating resources: accumulation err='accumulating resources from '../base/cm.yaml': \
                        security; file 'base/cm.yaml' is not in or below 'o'': must build at directory";
         assert!(words(outside).starts_with("file base/cm.yaml is outside"));
         let cycle = "Error: x: cycle detected: candidate root 'o' contains visited root 'o'";
-        assert!(words(cycle).contains("circle: candidate root 'o'"));
+        assert!(words(cycle).contains("cycle: candidate root 'o'"));
         let plugin = "Error: external plugins disabled; unable to load external plugin 'Foo'";
-        assert!(words(plugin).contains("not allowed here") && names(plugin) == ["Foo"]);
+        assert!(words(plugin).contains("does not allow") && names(plugin) == ["Foo"]);
         assert_eq!(
             words("Error: invalid Kustomization: json: unknown field \"a\""),
             "invalid Kustomization: json: unknown field \"a\""
@@ -84,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_kustomizations() {
+    fn finds_line_only_for_kustomizations() {
         assert_eq!(yaml_line("Error: invalid Kustomization: yaml: line 7: did not"), 7);
         assert_eq!(yaml_line("Error: MalformedYAMLError: yaml: line 2: did not"), 0);
     }

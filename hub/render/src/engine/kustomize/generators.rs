@@ -1,5 +1,5 @@
-//! Early variables in what generators read: the hash in the name of a ConfigMap is over its
-//! content, so that the content must be known when it is generated.
+//! Substitutes early variables into the inputs of ConfigMap and Secret generators. The generated name has a hash of the
+//! content, so the content must be final before Kustomize runs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,15 +15,14 @@ use crate::engine::manifests::at_file;
 
 const GENERATORS: [&str; 2] = ["configMapGenerator", "secretGenerator"];
 
-/// Binds the literals of generators, and the files that they read: each once, from what the source has,
-/// however many generators name it, since what was bound is not scanned again.
-///
-/// # Errors
-/// Values that do not fit, with file and line.
-pub(super) fn bind(all: &[Kustomization], files: &mut Files, early: &Early<'_>) -> Result<(), Vec<Defect>> {
+/// Binds the literals of generators and the files that they read. Each file is bound once, however many generators name
+/// it, so that substituted text is never scanned again.
+pub(super) fn bind(parsed: &[Kustomization], files: &mut Files, early: &Early<'_>) -> Result<(), Vec<Defect>> {
     let (mut bound, mut defects) = (Files::new(), Vec::new());
-    let named = all.iter().flat_map(|one| one.root_generators().flat_map(|generator| sources(one, generator)));
-    // A file that one of them reads as keys and values must stay as many.
+    let named = parsed.iter().flat_map(|kustomization| {
+        kustomization.root_generators().flat_map(|generator| sources(kustomization, generator))
+    });
+    // Records whether any generator reads the file as an env file, whose number of lines must not change.
     let mut read: BTreeMap<String, bool> = BTreeMap::new();
     for (path, is_env) in named {
         *read.entry(path).or_default() |= is_env;
@@ -34,10 +33,10 @@ pub(super) fn bind(all: &[Kustomization], files: &mut Files, early: &Early<'_>) 
             Err(defect) => defects.push(defect),
         }
     }
-    for one in all {
-        match literals(one, early) {
-            // One that a generator reads is a kustomization all the same.
-            Ok(content) => bound.extend(content.map(|content| (one.path.clone(), content))),
+    for kustomization in parsed {
+        match literals(kustomization, early) {
+            // If a generator reads a kustomization file, this version replaces the one bound above.
+            Ok(content) => bound.extend(content.map(|content| (kustomization.path.clone(), content))),
             Err(defect) => defects.push(defect),
         }
     }
@@ -46,8 +45,10 @@ pub(super) fn bind(all: &[Kustomization], files: &mut Files, early: &Early<'_>) 
 }
 
 /// Refuses encrypted files that generators read, which names them better than the check of the output.
-pub(super) fn refuse_ciphertext(all: &[Kustomization], files: &Files) -> Result<(), Vec<Defect>> {
-    let named = all.iter().flat_map(|one| one.root_generators().flat_map(|generator| sources(one, generator)));
+pub(super) fn refuse_ciphertext(parsed: &[Kustomization], files: &Files) -> Result<(), Vec<Defect>> {
+    let named = parsed.iter().flat_map(|kustomization| {
+        kustomization.root_generators().flat_map(|generator| sources(kustomization, generator))
+    });
     let is_encrypted =
         |path: &String| files.get(path).is_some_and(|bytes| sops::in_text(&String::from_utf8_lossy(bytes)));
     let paths = named.collect::<BTreeMap<_, _>>().into_keys();
@@ -68,29 +69,30 @@ fn items(node: &Node) -> &[Node] {
     }
 }
 
-/// The files that a generator reads, and whether each is a list of keys and values.
-fn sources(one: &Kustomization, generator: &Node) -> Vec<(String, bool)> {
+/// The files that a generator reads, and whether each is an env file.
+fn sources(kustomization: &Kustomization, generator: &Node) -> Vec<(String, bool)> {
     let list = |field| generator.get(field).map(items).unwrap_or_default().iter().filter_map(Node::text);
     let files = list("files").map(|text| (text.split_once('=').map_or(text, |(_, path)| path), false));
     let envs = list("envs").chain(generator.get("env").and_then(Node::text)).map(|path| (path, true));
-    files.chain(envs).filter_map(|(path, is_env)| Some((resolve(&one.folder, path)?, is_env))).collect()
+    files.chain(envs).filter_map(|(path, is_env)| Some((resolve(&kustomization.folder, path)?, is_env))).collect()
 }
 
-/// A kustomization written anew, as JSON, where its literals name a variable.
-fn literals(one: &Kustomization, early: &Early<'_>) -> Result<Option<Arc<[u8]>>, Defect> {
-    let before = one.root.to_json();
-    let after = early.generators(&before).map_err(|why| at_file(&one.path, format!("literals: {why}")))?;
+/// The kustomization as JSON with its literals bound; `None` if nothing changed.
+fn literals(kustomization: &Kustomization, early: &Early<'_>) -> Result<Option<Arc<[u8]>>, Defect> {
+    let before = kustomization.root.to_json();
+    let after = early.generators(&before).map_err(|why| at_file(&kustomization.path, format!("literals: {why}")))?;
     Ok((before != after).then(|| Arc::from(after.to_string().into_bytes())))
 }
 
-/// The content of a file, bound; `None` where there is nothing to bind in it.
+/// The bound content of a file; `None` if it has nothing to bind.
 fn file(path: &str, is_env: bool, files: &Files, early: &Early<'_>) -> Result<Option<Arc<[u8]>>, Defect> {
-    // Kustomize says what is missing; what is no text has no variables.
+    // Missing files are left for Kustomize to report, and binary files have no variables.
     let Some(text) = files.get(path).filter(|bytes| early.may_be_in(bytes)) else { return Ok(None) };
     let Ok(text) = std::str::from_utf8(text) else { return Ok(None) };
     let bound = early.text(text).map_err(|why| at_file(path, why))?;
     if is_env && bound.lines().count() != text.lines().count() {
-        let message = "a variable's value has more than one line, which would make further keys; use `files` for it";
+        let message =
+            "a variable's value has several lines, which would add keys to this env file; use `files` instead";
         return Err(at_file(path, message));
     }
     Ok(Some(Arc::from(bound.into_bytes())))
@@ -115,8 +117,8 @@ mod tests {
         ];
         let mut files: Files = list.map(|(path, text)| (path.to_owned(), Arc::from(text.as_bytes()))).into();
         let variables = Variables([("v".to_owned(), proto_model::Value::Text(value.to_owned()))].into());
-        let all = kustomizations(&files, "o");
-        bind(&all, &mut files, &Early::of(&variables)).map(|()| files)
+        let parsed = kustomizations(&files, "o");
+        bind(&parsed, &mut files, &Early::of(&variables)).map(|()| files)
     }
 
     fn text(files: &Files, path: &str) -> String {
@@ -124,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_generators_read_is_bound() {
+    fn binds_only_generator_inputs() {
         let files = bound("1").unwrap();
         let kustomization: Json = serde_json::from_slice(&files["o/kustomization.yaml"]).unwrap();
         assert_eq!(kustomization["configMapGenerator"][0]["literals"], json!(["k=1", "o=${x}"]));
@@ -134,21 +136,21 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_two_generators_name_is_bound_once() {
+    fn binds_a_shared_file_once() {
         let kustomization =
             "configMapGenerator:\n- {name: a, files: [c.txt]}\n- {name: b, files: [k=c.txt], envs: [c.txt]}\n";
         let list = [("o/kustomization.yaml", kustomization), ("o/c.txt", "a=${v}")];
         let mut files: Files = list.map(|(path, text)| (path.to_owned(), Arc::from(text.as_bytes()))).into();
         let value = |text: &str| proto_model::Value::Text(text.to_owned());
         let variables = Variables([("v".to_owned(), value("${w}")), ("w".to_owned(), value("secret"))].into());
-        let all = kustomizations(&files, "o");
-        bind(&all, &mut files, &Early::of(&variables)).unwrap();
-        assert_eq!(text(&files, "o/c.txt"), "a=${w}", "what was bound is not scanned again");
+        let parsed = kustomizations(&files, "o");
+        bind(&parsed, &mut files, &Early::of(&variables)).unwrap();
+        assert_eq!(text(&files, "o/c.txt"), "a=${w}", "substituted text is not scanned again");
     }
 
     #[test]
-    fn a_value_makes_no_further_keys() {
+    fn rejects_multiline_value_in_env_file() {
         let defects = bound("1\nB=2").unwrap_err();
-        assert!(defects[0].file == "o/e.env" && defects[0].message.contains("further keys"), "{defects:?}");
+        assert!(defects[0].file == "o/e.env" && defects[0].message.contains("add keys"), "{defects:?}");
     }
 }

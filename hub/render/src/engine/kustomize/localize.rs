@@ -57,23 +57,23 @@ pub(super) fn verify_bases(input: &RenderInput, files: &Files) -> Result<(), Vec
 
 /// The output of `helmCharts`, by the file of the kustomization.
 pub(super) fn render_charts(
-    runs: Runs<'_>,
+    runner: Runs<'_>,
     input: &RenderInput,
     read: Read<'_>,
     notes: &mut Vec<Defect>,
     generated: &mut crate::GeneratedValues,
 ) -> Result<BTreeMap<String, String>, Unrendered> {
     let mut charts: BTreeMap<String, String> = BTreeMap::new();
-    let version = runs.programs.kustomize_version().unwrap_or_default();
+    let version = runner.programs.kustomize_version().unwrap_or_default();
     let is_marked = version.split('.').map_while(|part| part.parse::<u32>().ok()).ge([5, 8]);
     for inflation in &input.additions.inflations {
         let mut input = input.clone();
         input.settings.namespace = inflation.namespace.clone().or(input.settings.namespace);
-        let objects = helm::objects(runs, &input, &inflation.helm, read, notes, generated)?;
+        let objects = helm::objects(runner, &input, &inflation.helm, read, notes, generated)?;
         charts
             .entry(inflation.kustomization.clone())
             .or_default()
-            .extend(objects.iter().map(|one| chart_document(one, is_marked)));
+            .extend(objects.iter().map(|entry| chart_document(entry, is_marked)));
         if charts.values().map(String::len).sum::<usize>() > limits::BUNDLE_BYTES_MAX {
             return Err(vec![at_file(&inflation.kustomization, too_many_bytes())].into());
         }
@@ -103,27 +103,27 @@ pub(super) fn rewrite(
     mut charts: BTreeMap<String, String>,
     files: &mut Files,
 ) -> Result<(), Vec<Defect>> {
-    for one in graph::kustomizations(files, root) {
-        let before = one.root.to_json();
+    for entry in graph::kustomizations(files, root) {
+        let before = entry.root.to_json();
         let mut after = before.clone();
         for field in PATH_FIELDS {
             visit(&mut after, field, &mut |text| {
                 let start = text.find('=').filter(|_| field.ends_with(".files")).map_or(0, |at| at + 1);
-                if let Some(path) = local_path(input, &one.folder, &text[start..], files) {
+                if let Some(path) = local_path(input, &entry.folder, &text[start..], files) {
                     text.replace_range(start.., &path);
                 }
             });
         }
         let Some(fields) = after.as_object_mut() else { continue };
-        if let Some(objects) = charts.remove(&one.path) {
-            files.insert(join(&one.folder, CHARTS), objects.into_bytes().into());
+        if let Some(objects) = charts.remove(&entry.path) {
+            files.insert(join(&entry.folder, CHARTS), objects.into_bytes().into());
             fields.remove("helmCharts");
             fields.remove("helmGlobals");
             append(fields, "resources", CHARTS.into());
         }
-        if one.folder == root {
+        if entry.folder == root {
             let listed = |folder: &String| {
-                let mut paths = one.root.list("components").iter().filter_map(|node| resolve(root, node.text()?));
+                let mut paths = entry.root.list("components").iter().filter_map(|node| resolve(root, node.text()?));
                 paths.any(|path| path == *folder)
             };
             for component in input.additions.components.iter().filter(|folder| !listed(folder)) {
@@ -131,9 +131,9 @@ pub(super) fn rewrite(
             }
         }
         if after != before {
-            files.insert(one.path.clone(), after.to_string().into_bytes().into());
+            files.insert(entry.path.clone(), after.to_string().into_bytes().into());
             if files.values().map(|bytes| bytes.len()).sum::<usize>() > limits::BUNDLE_BYTES_MAX {
-                return Err(vec![at_file(&one.path, too_many_bytes())]);
+                return Err(vec![at_file(&entry.path, too_many_bytes())]);
             }
         }
     }

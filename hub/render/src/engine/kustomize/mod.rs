@@ -1,4 +1,4 @@
-//! `kustomize build`, as a rendering, within Kustomize's own rules of what may be read from where.
+//! Renders a kustomization with `kustomize build`, with Kustomize's load restrictions enabled.
 
 mod diagnostics;
 mod generators;
@@ -18,12 +18,9 @@ use crate::manifest::document::Placed;
 use crate::manifest::output;
 use crate::render::{failed, not_laid_out};
 
-/// The objects of a kustomization.
-///
-/// # Errors
-/// All that is wrong with it, or with Kustomize.
+/// Renders the kustomization in `root` into objects.
 pub(crate) fn objects(
-    runs: Runs<'_>,
+    runner: Runs<'_>,
     input: &RenderInput,
     root: &str,
     read: Read<'_>,
@@ -32,30 +29,32 @@ pub(crate) fn objects(
 ) -> Result<Vec<Placed>, Unrendered> {
     let mut files = input::collect(input, read, |_| true)?;
     let Some(file) = graph::file_of(&files, root) else {
-        return Err(vec![at_file(root, "has no kustomization.yaml; add one, or name another folder")].into());
+        return Err(
+            vec![at_file(root, "the folder has no kustomization.yaml; add one, or choose another folder")].into()
+        );
     };
-    runs.programs.require(Tool::Kustomize, &file)?;
+    runner.programs.require(Tool::Kustomize, &file)?;
     let all = graph::kustomizations(&files, root);
     localize::verify_bases(input, &files)?;
     generators::refuse_ciphertext(&all, &files)?;
     if !input.early.0.is_empty() && !is_flux(&input.settings.binds) {
         generators::bind(&all, &mut files, &Early::of(&input.early))?;
     }
-    let charts = localize::render_charts(runs, input, read, notes, generated)?;
+    let charts = localize::render_charts(runner, input, read, notes, generated)?;
     localize::rewrite(input, root, charts, &mut files)?;
-    let work = runs.programs.work().map_err(|failure| failed(Tool::Kustomize, &file, &failure))?;
+    let work_dir = runner.programs.work().map_err(|failure| failed(Tool::Kustomize, &file, &failure))?;
     for (path, bytes) in &files {
-        work.lay_out(path, bytes).map_err(|error| not_laid_out(path, Tool::Kustomize, &error))?;
+        work_dir.lay_out(path, bytes).map_err(|error| not_laid_out(path, Tool::Kustomize, &error))?;
     }
     let folder = if root.is_empty() { "." } else { root };
     let args = vec!["build".into(), "--".into(), folder.into()];
-    let printed = runs.run(Tool::Kustomize, input.tools.kustomize.as_deref(), &work, args);
-    let printed = printed.map_err(|failure| {
+    let stdout = runner.run(Tool::Kustomize, input.tools.kustomize.as_deref(), &work_dir, args);
+    let stdout = stdout.map_err(|failure| {
         let Failure::Complaint(text) = &failure else { return failed(Tool::Kustomize, &file, &failure) };
-        let text = localize::original_paths(&work.strip(text));
-        let place = diagnostics::names(&text).into_iter().rev().find_map(|name| graph::find(&all, &files, name));
-        let (file, line) = place.unwrap_or_else(|| (file.clone(), diagnostics::yaml_line(&text)));
+        let text = localize::original_paths(&work_dir.strip(text));
+        let location = diagnostics::names(&text).into_iter().rev().find_map(|name| graph::find(&all, &files, name));
+        let (file, line) = location.unwrap_or_else(|| (file.clone(), diagnostics::yaml_line(&text)));
         vec![Defect { line, ..at_file(&file, diagnostics::words(&text)) }].into()
     })?;
-    Ok(output::read("kustomize", &printed, |_| file.clone())?)
+    Ok(output::read("kustomize", &stdout, |_| file.clone())?)
 }

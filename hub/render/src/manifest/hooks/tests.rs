@@ -1,4 +1,4 @@
-//! Hooks of Helm and Argo CD, one table row each.
+//! Tests the translation of Helm and Argo CD hooks.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -23,7 +23,7 @@ fn order_of(annotations: &str) -> Option<String> {
 }
 
 #[test]
-fn hooks_come_before_and_after() {
+fn orders_hooks_before_and_after() {
     for (annotations, order) in [
         ("helm.sh/hook: pre-install", "-1000000"),
         ("helm.sh/hook: pre-install, helm.sh/hook-weight: soon", "-1000000"),
@@ -42,23 +42,26 @@ fn hooks_come_before_and_after() {
 }
 
 #[test]
-fn what_has_no_place_is_left_out_and_listed() {
-    for (annotations, word) in [
+fn skips_unsupported_hooks_with_a_note() {
+    for (annotations, expected) in [
         ("helm.sh/hook: test", "test of the chart"),
         ("helm.sh/hook: test-success", "test of the chart"),
-        ("helm.sh/hook: pre-instal", "none of"),
-        ("helm.sh/hook: pre-rollback", "no counterpart"),
-        ("argocd.argoproj.io/hook: Skip", "no counterpart"),
-        ("argocd.argoproj.io/hook: SyncFail", "no counterpart"),
+        ("helm.sh/hook: pre-instal", "unknown value"),
+        ("helm.sh/hook: pre-rollback", "not supported"),
+        ("argocd.argoproj.io/hook: Skip", "not supported"),
+        ("argocd.argoproj.io/hook: SyncFail", "not supported"),
     ] {
         let (objects, notes, defects) = mapped(&object("Pod", annotations));
         assert!(objects.is_empty() && defects.is_empty(), "{annotations}");
-        assert!(notes.len() == 1 && notes[0].starts_with("Pod x is left out") && notes[0].contains(word), "{notes:?}");
+        assert!(
+            notes.len() == 1 && notes[0].starts_with("Pod x is left out") && notes[0].contains(expected),
+            "{notes:?}"
+        );
     }
 }
 
 #[test]
-fn a_delete_hook_is_kept_and_does_not_start_other_hooks_again() {
+fn delete_hook_does_not_rerun_other_hooks() {
     let install = object("Job", "helm.sh/hook: pre-install");
     let (objects, notes, _) = mapped(&(install.clone() + &object("Pod", "helm.sh/hook: 'pre-delete,post-delete'")));
     assert_eq!((objects.len(), notes.len()), (2, 0));
@@ -66,14 +69,14 @@ fn a_delete_hook_is_kept_and_does_not_start_other_hooks_again() {
 }
 
 #[test]
-fn an_unknown_delete_policy_of_helm_is_a_note() {
+fn unknown_helm_delete_policy_is_a_note() {
     let (objects, notes, defects) =
         mapped(&object("Job", "helm.sh/hook: pre-upgrade, helm.sh/hook-delete-policy: never"));
     assert!(objects.len() == 1 && defects.is_empty() && notes.len() == 1 && notes[0].contains("ignored"), "{notes:?}");
 }
 
 #[test]
-fn hooks_that_nobody_knows_are_defects() {
+fn invalid_hook_annotations_are_defects() {
     for annotations in
         ["argocd.argoproj.io/hook: Before", "drover.dev/hook: before", "drover.dev/hook: pre, drover.dev/order: soon"]
     {
@@ -83,7 +86,7 @@ fn hooks_that_nobody_knows_are_defects() {
 }
 
 #[test]
-fn a_job_is_another_one_for_another_content() {
+fn job_changes_with_bundle_content() {
     let with = |value: &str| {
         let job = object("Job", "helm.sh/hook: pre-install, helm.sh/hook-delete-policy: hook-succeeded")
             + "spec: {ttlSecondsAfterFinished: 5, template: {metadata: {labels: {a: b}}}}\n";
@@ -97,21 +100,21 @@ fn a_job_is_another_one_for_another_content() {
     assert_eq!(one, same);
     assert_ne!(content(&one), content(&other));
     assert_eq!(one[0]["spec"]["template"]["metadata"]["labels"]["a"], "b");
-    // A Job that has come to its end may vanish.
+    // The TTL is kept, so a finished Job may be deleted.
     assert_eq!(one[0]["spec"]["ttlSecondsAfterFinished"], 5);
     assert_eq!(one[0]["metadata"]["annotations"]["helm.sh/hook-delete-policy"], "hook-succeeded");
 }
 
 #[test]
-fn hooks_go_again_as_their_policies_say() {
-    let goes = |annotations: &str| {
+fn translates_delete_policies() {
+    let delete_policy = |annotations: &str| {
         let (objects, _, defects) = mapped(&object("Job", annotations));
         assert_eq!(defects, [""; 0], "{annotations}");
         objects[0]["metadata"]["annotations"]["drover.dev/hook-delete"].as_str().map(str::to_owned)
     };
     let helm = "helm.sh/hook: pre-install, helm.sh/hook-delete-policy: ";
     let argo = "argocd.argoproj.io/hook: PostSync, argocd.argoproj.io/hook-delete-policy: ";
-    for (annotations, word) in [
+    for (annotations, expected) in [
         (format!("{helm}hook-succeeded"), Some("succeeded")),
         (format!("{helm}hook-failed"), Some("failed")),
         (format!("{helm}before-hook-creation"), None),
@@ -123,10 +126,10 @@ fn hooks_go_again_as_their_policies_say() {
         (format!("{helm}hook-succeeded, drover.dev/hook-delete: failed"), Some("failed")),
         ("drover.dev/hook: post, drover.dev/hook-delete: succeeded".into(), Some("succeeded")),
         ("argocd.argoproj.io/hook: Sync, argocd.argoproj.io/hook-delete-policy: HookFailed".into(), Some("failed")),
-        // Neither Helm nor Argo CD looks at them where there is no hook.
+        // Helm and Argo CD ignore the policy on an object that is not a hook.
         ("helm.sh/hook-delete-policy: hook-succeeded".into(), None),
     ] {
-        assert_eq!(goes(&annotations).as_deref(), word, "{annotations}");
+        assert_eq!(delete_policy(&annotations).as_deref(), expected, "{annotations}");
     }
     for annotations in [format!("{argo}hook-succeeded"), "drover.dev/hook-delete: succeeded".into()] {
         let (_, _, defects) = mapped(&object("Job", &annotations));
@@ -135,7 +138,7 @@ fn hooks_go_again_as_their_policies_say() {
 }
 
 #[test]
-fn what_is_made_once_makes_no_other_content() {
+fn create_only_content_does_not_rerun_hooks() {
     let with = |annotation: &str, value: &str| {
         let job = object("Job", "helm.sh/hook: pre-install");
         let secret = format!(
@@ -149,7 +152,7 @@ fn what_is_made_once_makes_no_other_content() {
 }
 
 #[test]
-fn hooks_without_a_name_get_one() {
+fn names_hooks_with_generate_name() {
     let hook = "apiVersion: batch/v1\nkind: Job\nmetadata: {generateName: migrate-, annotations: \
                 {argocd.argoproj.io/hook: PreSync}}\n";
     let (objects, _, defects) = mapped(hook);
@@ -157,7 +160,7 @@ fn hooks_without_a_name_get_one() {
     let name = objects[0]["metadata"]["name"].as_str().unwrap();
     assert!(name.starts_with("migrate-") && name.len() == "migrate-".len() + NAME_DIGITS, "{name}");
     assert_eq!(mapped(hook).0, objects);
-    // Anything else would be another object at each apply.
+    // Other objects may not use `generateName`.
     let plain = hook.replace("argocd.argoproj.io/hook", "other");
     assert!(document::read("a.yaml", plain.as_bytes()).is_err());
 }

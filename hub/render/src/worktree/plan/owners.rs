@@ -1,4 +1,4 @@
-//! Which bundle names an object in a cluster, before a change and after it: what goes over from one to another is no
+//! Looks up which bundles contain an object in a cluster, so that a transfer between bundles is not shown as a
 //! deletion.
 
 use std::collections::BTreeMap;
@@ -9,7 +9,6 @@ use roaring::RoaringBitmap;
 
 use super::super::Offline;
 
-/// The bundles that name objects in the clusters of one tree.
 pub(super) struct Owners<'a> {
     numbers: BTreeMap<&'a str, u32>,
     by_object: BTreeMap<Identity, Vec<(&'a str, RoaringBitmap)>>,
@@ -23,26 +22,28 @@ impl<'a> Owners<'a> {
                 by_object.entry(identity).or_default().push((full, clusters.clone()));
             }
         }
-        let numbers = tree.clusters.iter().map(|one| (&*one.name, one.number)).collect();
+        let numbers = tree.clusters.iter().map(|cluster| (&*cluster.name, cluster.number)).collect();
         Self { numbers, by_object }
     }
 
-    /// Another bundle that names an object in a cluster.
-    pub(super) fn other(&self, object: &Identity, cluster: &str, than: &str) -> Option<&'a str> {
+    /// A bundle other than `except` that contains the object in this cluster.
+    pub(super) fn other(&self, object: &Identity, cluster: &str, except: &str) -> Option<&'a str> {
         let number = *self.numbers.get(cluster)?;
         let all = self.by_object.get(object)?.iter();
-        all.filter(|(bundle, _)| *bundle != than).find(|(_, on)| on.contains(number)).map(|(bundle, _)| *bundle)
+        all.filter(|(bundle, _)| *bundle != except)
+            .find(|(_, clusters)| clusters.contains(number))
+            .map(|(bundle, _)| *bundle)
     }
 
-    /// What a cluster loses of a bundle where what others name goes over to them.
+    /// The objects that a cluster loses from a bundle. Those that another bundle contains count as transferred.
     pub(super) fn loss(&self, bundle: &str, cluster: &str, before: &Identities, after: Option<&Identities>) -> Loss {
-        let gone = before.objects.keys().filter(|id| after.is_none_or(|after| !after.objects.contains_key(id)));
-        let mut handed: BTreeMap<String, Vec<Identity>> = BTreeMap::new();
-        for id in gone {
+        let removed = before.objects.keys().filter(|id| after.is_none_or(|after| !after.objects.contains_key(id)));
+        let mut transferred: BTreeMap<String, Vec<Identity>> = BTreeMap::new();
+        for id in removed {
             if let Some(to) = self.other(id, cluster, bundle) {
-                handed.entry(to.to_owned()).or_default().push(id.clone());
+                transferred.entry(to.to_owned()).or_default().push(id.clone());
             }
         }
-        Loss::handing(before, after, handed, std::collections::BTreeSet::new())
+        Loss::handing(before, after, transferred, std::collections::BTreeSet::new())
     }
 }

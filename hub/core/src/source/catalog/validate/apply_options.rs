@@ -1,4 +1,4 @@
-//! What a bundle says of how it is applied, and of what it leaves alone.
+//! Validates a bundle's apply options: `ignore`, `serviceAccount`, `takeOverHelmRelease` and `replaces`.
 
 use proto_model::{limits, name};
 
@@ -6,7 +6,7 @@ use super::Findings;
 use crate::source::catalog::spec::{BundleSpec, Ignore};
 use crate::source::catalog::{Declared, full_name, service_account};
 
-/// What tells which object it is: a manifest without it is none.
+/// The fields that identify an object, which cannot be ignored.
 const IDENTITY: [&[&str]; 4] = [&["apiVersion"], &["kind"], &["metadata", "name"], &["metadata", "namespace"]];
 
 pub(super) fn check(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {
@@ -35,7 +35,10 @@ fn ignored(ignore: &Ignore, path: &str, findings: &mut Findings<'_, BundleSpec>)
     let target = &ignore.target;
     for (field, text) in [("kind", &target.kind), ("namespace", &target.namespace), ("name", &target.name)] {
         if text.as_deref() == Some("") {
-            findings.defect(&format!("{path}.target.{field}"), format!("is empty; leave `{field}` out for any"));
+            findings.defect(
+                &format!("{path}.target.{field}"),
+                format!("target.{field} is empty; omit it to match any {field}"),
+            );
         }
     }
     if let Some(selector) = &target.label_selector {
@@ -43,7 +46,7 @@ fn ignored(ignore: &Ignore, path: &str, findings: &mut Findings<'_, BundleSpec>)
     }
     let at = format!("{path}.fields");
     if ignore.fields.is_empty() {
-        findings.defect(&at, "lists no field; name what is left alone, such as /spec/replicas");
+        findings.defect(&at, "`fields` is empty; list the fields to ignore, such as /spec/replicas");
     }
     findings.at_most(&at, ignore.fields.len(), limits::IGNORED_FIELDS_MAX);
     for (number, pointer) in ignore.fields.iter().enumerate() {
@@ -53,31 +56,34 @@ fn ignored(ignore: &Ignore, path: &str, findings: &mut Findings<'_, BundleSpec>)
     }
 }
 
-/// Whether a text is a pointer to what may be left alone.
+/// Validates the JSON pointer of an ignored field.
 fn field(pointer: &str) -> Result<(), String> {
     const MAX: usize = limits::IGNORED_FIELD_BYTES_MAX;
     if pointer.len() > MAX {
-        return Err(format!("the pointer is longer than {MAX} bytes"));
+        return Err(format!("the JSON pointer is longer than {MAX} bytes"));
     }
     let bad = |why: &str| Err(format!("{pointer:?} {why}"));
     if pointer.is_empty() {
-        return bad("is the whole object; leave the object out of the bundle instead");
+        return bad("would ignore the whole object; remove the object from the bundle instead");
     }
     let Some(rest) = pointer.strip_prefix('/') else {
-        return bad("is no JSON pointer (RFC 6901): write /spec/replicas, with ~1 for a slash within a key");
+        return bad("is not a JSON pointer (RFC 6901); write it like /spec/replicas, with ~1 for a slash within a key");
     };
     let steps: Vec<&str> = rest.split('/').collect();
     if steps.contains(&"") {
-        return bad("has a step without a name; write it as /spec/replicas");
+        return bad("has an empty segment; write it like /spec/replicas");
     }
     if steps.iter().any(|step| step.replace("~0", "").replace("~1", "").contains('~')) {
         return bad("has a ~ that is neither ~0 (for ~) nor ~1 (for /)");
     }
-    let covers = |one: &&&[&str]| {
-        steps.len() <= one.len() && steps.iter().zip(one.iter()).all(|(step, key)| *step == "*" || step == key)
+    let covers = |identity_field: &&&[&str]| {
+        steps.len() <= identity_field.len()
+            && steps.iter().zip(identity_field.iter()).all(|(step, key)| *step == "*" || step == key)
     };
     match IDENTITY.iter().find(covers) {
-        Some(one) => bad(&format!("leaves /{} alone, which tells the object from others; name less", one.join("/"))),
+        Some(identity_field) => {
+            bad(&format!("would ignore /{}, which identifies the object; be more specific", identity_field.join("/")))
+        }
         None => Ok(()),
     }
 }
@@ -96,7 +102,7 @@ mod tests {
     use super::field;
 
     #[test]
-    fn fields_are_pointers_to_less_than_an_object() {
+    fn validates_ignored_field_pointers() {
         for good in [
             "/spec/replicas",
             "/data/*",
@@ -108,24 +114,24 @@ mod tests {
         ] {
             assert_eq!(field(good), Ok(()), "{good}");
         }
-        for (bad, word) in [
+        for (bad, expected) in [
             ("", "whole object"),
-            ("spec/replicas", "no JSON pointer"),
-            ("/", "without a name"),
-            ("/spec//replicas", "without a name"),
-            ("/spec/", "without a name"),
+            ("spec/replicas", "not a JSON pointer"),
+            ("/", "empty segment"),
+            ("/spec//replicas", "empty segment"),
+            ("/spec/", "empty segment"),
             ("/a~2b", "neither"),
             ("/a~", "neither"),
-            ("/kind", "/kind alone"),
-            ("/apiVersion", "/apiVersion alone"),
-            ("/metadata", "/metadata/name alone"),
-            ("/metadata/name", "/metadata/name alone"),
-            ("/metadata/namespace", "/metadata/namespace alone"),
-            ("/metadata/*", "/metadata/name alone"),
-            ("/*", "/apiVersion alone"),
-            ("/*/namespace", "/metadata/namespace alone"),
+            ("/kind", "ignore /kind,"),
+            ("/apiVersion", "ignore /apiVersion,"),
+            ("/metadata", "ignore /metadata/name,"),
+            ("/metadata/name", "ignore /metadata/name,"),
+            ("/metadata/namespace", "ignore /metadata/namespace,"),
+            ("/metadata/*", "ignore /metadata/name,"),
+            ("/*", "ignore /apiVersion,"),
+            ("/*/namespace", "ignore /metadata/namespace,"),
         ] {
-            assert!(field(bad).is_err_and(|why| why.contains(word)), "{bad}: {:?}", field(bad));
+            assert!(field(bad).is_err_and(|why| why.contains(expected)), "{bad}: {:?}", field(bad));
         }
     }
 }
