@@ -1,7 +1,7 @@
 //! Computes the desired state: the files that each bundle is rendered from, and the variant and variables that each
 //! cluster should run.
 //!
-//! There are two pure steps, and the caller renders between them. [`source_recipes`] builds a *recipe* for each bundle,
+//! There are two pure steps, and the caller renders between them. [`source_recipes()`] builds a *recipe* for each bundle,
 //! which lists its input files. Each *combination* of target, overrides and early variables that some cluster uses is
 //! one rendering, identified by a digest. [`goals`] then assigns the renderings to clusters.
 //!
@@ -52,5 +52,7 @@ pub use unread_files::unlisted;
 pub use unused::unused;
 pub use variables::{Common, Layer, Layers, Resolved, layers, needed_variables};
 
+#[cfg(test)]
+mod source_tests;
 #[cfg(test)]
 mod tests;

@@ -26,7 +26,7 @@ pub struct Charts {
 
 impl fmt::Debug for Charts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Charts").field("folder", &self.folder).finish_non_exhaustive()
+        f.debug_struct("ChartCache").field("folder", &self.folder).finish_non_exhaustive()
     }
 }
 
@@ -47,7 +47,7 @@ impl Charts {
     pub fn fetch(&self, programs: &Programs, origin: &Origin, credentials: Option<&str>) -> Result<Vec<u8>, String> {
         let fetched = credentials.map(|name| self.access(name)).transpose();
         let fetched = fetched.and_then(|access| programs.pull(origin, access.as_ref()));
-        fetched.map_err(|why| format!("{} cannot be fetched: {why}", origin.words()))
+        fetched.map_err(|reason| format!("{} cannot be fetched: {reason}", origin.words()))
     }
 
     fn access(&self, name: &str) -> Result<Access, String> {

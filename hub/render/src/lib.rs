@@ -1,7 +1,7 @@
 //! Renders a bundle's files into Kubernetes objects, from plain manifests, Helm or Kustomize.
 //!
 //! Imports run one way: `worktree` → `renderer` → `engine`, `chart_cache` → `generated` → `manifest`, `exec` → `error`,
-//! `redact`.
+//! `redact`, `rendered`.
 
 mod chart_cache;
 pub mod engine;
@@ -11,13 +11,13 @@ mod generated;
 pub mod manifest;
 mod parallel;
 mod redact;
-mod render;
+mod rendered;
 mod renderer;
 pub mod worktree;
 
 pub use chart_cache::Charts;
-pub use engine::manifests::Rendered;
 pub use error::Unrendered;
 pub use exec::{Options, Programs, Tool, child_main};
-pub use generated::{Values as GeneratedValues, instantiate};
+pub use generated::instantiate;
+pub use rendered::{GeneratedValues, Rendered};
 pub use renderer::{KUBE_VERSION, Renderer};

@@ -1,9 +1,9 @@
 //! Runs independent jobs on all cores.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 
+use parking_lot::Mutex;
 use proto_model::limits;
 
 /// Calls `work` for each index below `count`, on one thread per core and at most [`limits::RENDERINGS_AT_ONCE_MAX`].
@@ -12,12 +12,12 @@ pub(crate) fn side_by_side<T: Send>(count: usize, work: impl Fn(usize) -> T + Sy
     let (next, results) = (AtomicUsize::new(0), Mutex::new(Vec::with_capacity(count)));
     let worker = || {
         loop {
-            let at = next.fetch_add(1, Ordering::Relaxed);
-            if at >= count {
+            let index = next.fetch_add(1, Ordering::Relaxed);
+            if index >= count {
                 return;
             }
-            let result = work(at);
-            results.lock().unwrap_or_else(PoisonError::into_inner).push((at, result));
+            let result = work(index);
+            results.lock().push((index, result));
         }
     };
     let cores = thread::available_parallelism().map_or(1, usize::from);
@@ -27,7 +27,7 @@ pub(crate) fn side_by_side<T: Send>(count: usize, work: impl Fn(usize) -> T + Sy
         }
         worker();
     });
-    results.into_inner().unwrap_or_else(PoisonError::into_inner)
+    results.into_inner()
 }
 
 #[cfg(test)]
@@ -36,9 +36,9 @@ mod tests {
 
     #[test]
     fn runs_each_job_once() {
-        let mut all = side_by_side(1_000, |at| at * 2);
+        let mut all = side_by_side(1_000, |index| index * 2);
         all.sort_unstable();
-        assert_eq!(all, (0..1_000).map(|at| (at, at * 2)).collect::<Vec<_>>());
-        assert_eq!(side_by_side(0, |at| at), []);
+        assert_eq!(all, (0..1_000).map(|index| (index, index * 2)).collect::<Vec<_>>());
+        assert_eq!(side_by_side(0, |index| index), []);
     }
 }

@@ -48,8 +48,8 @@ fn inline_patch(text: &str) -> Cow<'_, str> {
 fn quoted(text: &str) -> String {
     const PARSED: [&str; 5] = ["parse ", "parsing ", "parsing time ", "parsing duration ", "parse template "];
     let (mut out, mut rest) = (String::with_capacity(text.len()), text);
-    while let Some(at) = rest.find(['"', '`']) {
-        let (head, tail) = rest.split_at(at);
+    while let Some(offset) = rest.find(['"', '`']) {
+        let (head, tail) = rest.split_at(offset);
         let quote = if tail.starts_with('"') { '"' } else { '`' };
         out.push_str(head);
         let is_parsed = PARSED.iter().any(|phrase| head.ends_with(phrase));
@@ -68,11 +68,11 @@ fn quoted(text: &str) -> String {
 /// The index just after the closing quote.
 fn end_of_quote(text: &str, quote: char) -> usize {
     let mut is_escaped = false;
-    for (at, character) in text.char_indices().skip(1) {
+    for (offset, character) in text.char_indices().skip(1) {
         match character {
             _ if is_escaped => is_escaped = false,
             '\\' if quote == '"' => is_escaped = true,
-            _ if character == quote => return at + character.len_utf8(),
+            _ if character == quote => return offset + character.len_utf8(),
             _ => {}
         }
     }
@@ -81,10 +81,10 @@ fn end_of_quote(text: &str, quote: char) -> usize {
 
 /// Redacts the value in a schema error such as `- at '/password': 'x' does not match pattern …`.
 fn of_schema(line: &str) -> Cow<'_, str> {
-    let Some(start) = line.find("at '").filter(|at| line[..*at].trim_matches([' ', '-']).is_empty()) else {
+    let Some(start) = line.find("at '").filter(|offset| line[..*offset].trim_matches([' ', '-']).is_empty()) else {
         return line.into();
     };
-    let Some(end) = line[start..].find("': ").map(|at| start + at + "': ".len()) else { return line.into() };
+    let Some(end) = line[start..].find("': ").map(|offset| start + offset + "': ".len()) else { return line.into() };
     let (head, detail) = line.split_at(end);
     if detail.starts_with('\'') {
         if detail.ends_with("' failed") {
@@ -105,9 +105,22 @@ fn of_schema(line: &str) -> Cow<'_, str> {
     }
 }
 
+/// Formats a program's error as one truncated line without control characters.
+pub(crate) fn one_line(text: &str) -> String {
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    hub_core::source::catalog::shown(&text, proto_model::limits::RENDER_COMPLAINT_SHOWN_BYTES_MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn truncation_keeps_both_ends() {
+        let text = format!("begin {} end", "x\u{1b} ".repeat(10_000));
+        let line = one_line(&text);
+        assert!(line.starts_with("begin") && line.ends_with("end") && line.len() < 1_000 && !line.contains('\u{1b}'));
+    }
 
     #[test]
     fn redacts_patches_and_literals() {

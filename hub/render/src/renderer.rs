@@ -8,9 +8,9 @@ use proto_model::limits;
 
 use crate::chart_cache::Charts;
 use crate::engine::input::{Files, archive_path};
-use crate::engine::manifests::{Rendered, at_file, too_many_bytes};
-use crate::error::Unrendered;
+use crate::error::{Unrendered, at_file, too_many_bytes};
 use crate::exec::Programs;
+use crate::rendered::Rendered;
 
 /// The default Kubernetes version for charts.
 pub const KUBE_VERSION: &str = "1.33";

@@ -28,8 +28,8 @@ use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
 use serde_json::Value as Json;
 
-use crate::engine::manifests::Rendered;
 use crate::parallel::side_by_side;
+use crate::rendered::Rendered;
 use crate::renderer::Renderer;
 pub use source_role::{Role, RoleError, SOURCE};
 pub use tree::TreeError;
@@ -178,19 +178,19 @@ impl Offline {
                 self.goals = goals;
                 return;
             }
-            let render = |at: usize| {
-                missing.get(at).map(|one| renderer.render(one, |path| snapshot.read(path).cloned(), &|| true))
+            let render = |index: usize| {
+                missing.get(index).map(|item| renderer.render(item, |path| snapshot.read(path).cloned(), &|| true))
             };
             let mut results = side_by_side(missing.len(), render);
-            results.sort_by_key(|(at, _)| *at);
+            results.sort_by_key(|(index, _)| *index);
             for (input, (_, result)) in missing.into_iter().zip(results) {
                 match result {
                     None => {}
-                    Some(Ok(one)) => {
-                        self.defects.extend(one.notes.iter().cloned());
-                        let (variant, meta) = (one.variant.digest(), one.meta.clone().into());
+                    Some(Ok(item)) => {
+                        self.defects.extend(item.notes.iter().cloned());
+                        let (variant, meta) = (item.variant.digest(), item.meta.clone().into());
                         renderings.done.insert(input.digest, Rendering { variant, meta });
-                        self.rendered.entry(input.bundle.clone()).or_default().insert(variant, one);
+                        self.rendered.entry(input.bundle.clone()).or_default().insert(variant, item);
                     }
                     Some(Err(found)) => {
                         renderings.failed.insert(input.digest);
@@ -209,50 +209,51 @@ impl Offline {
     /// All defects and notes, sorted by file and line.
     #[must_use]
     pub fn lint(&self) -> Vec<Defect> {
-        let mut found = self.defects.clone();
-        self.unused_clusters(&mut found);
-        found.extend(unused(&self.catalog, &self.metas()));
-        self.owned_twice(&mut found);
-        self.paces(&mut found);
-        self.crowded(&mut found);
-        self.variable_notes(&mut found);
-        for (full, item) in &self.catalog.bundles {
+        let mut defects = self.defects.clone();
+        self.unused_clusters(&mut defects);
+        defects.extend(unused(&self.catalog, &self.metas()));
+        self.owned_twice(&mut defects);
+        self.paces(&mut defects);
+        self.crowded(&mut defects);
+        self.variable_notes(&mut defects);
+        for (full_path, item) in &self.catalog.bundles {
             let note = |path: &str, message: &str| item.defect(path, message).as_note();
-            if let Some(goal) = self.goals.bundles.get(full)
+            if let Some(goal) = self.goals.bundles.get(full_path)
                 && goal.pairs.is_empty()
                 && !self.clusters.is_empty()
             {
-                found.insert(note("spec.targets", "no target of this bundle matches a declared cluster; check the selectors against the clusters' labels"));
+                defects.insert(note("spec.targets", "no target of this bundle matches a declared cluster; check the selectors against the clusters' labels"));
             }
-            if self.wanted.recipes.get(full).is_some_and(Recipe::is_without_files) {
-                found.insert(note("spec.include", "the bundle has no manifests; check its path, include and exclude"));
+            if self.wanted.recipes.get(full_path).is_some_and(Recipe::is_without_files) {
+                defects
+                    .insert(note("spec.include", "the bundle has no manifests; check its path, include and exclude"));
             }
-            if self.rendered.contains_key(full) {
-                let used = self.used(full);
-                let cluster = |name: &str| used.iter().any(|one| one.starts_with(&format!("{name}.")));
+            if self.rendered.contains_key(full_path) {
+                let used = self.used(full_path);
+                let cluster = |name: &str| used.iter().any(|entry| entry.starts_with(&format!("{name}.")));
                 for name in item.spec.variables.keys() {
                     if !(used.contains(&**name) || name == "cluster" && cluster(name)) {
                         let message = format!("variable {name} is listed but no object uses it");
-                        found.insert(note(&format!("spec.variables.{name}"), &message));
+                        defects.insert(note(&format!("spec.variables.{name}"), &message));
                     }
                 }
             }
         }
-        found.into_iter().collect()
+        defects.into_iter().collect()
     }
 
-    fn crowded(&self, found: &mut BTreeSet<Defect>) {
+    fn crowded(&self, defects: &mut BTreeSet<Defect>) {
         let max = limits::BUNDLES_PER_CLUSTER_MAX;
         let message =
             format!("a cluster that this bundle targets would run more than {max} bundles; target fewer clusters");
         for name in publish::crowded(&Fleet::new("lint"), &self.goals) {
-            found.extend(
+            defects.extend(
                 self.catalog.bundles.get(&name).map(|item| item.defect("spec.targets", &message).holding(&name)),
             );
         }
     }
 
-    fn unused_clusters(&self, found: &mut BTreeSet<Defect>) {
+    fn unused_clusters(&self, defects: &mut BTreeSet<Defect>) {
         // A held bundle may be the one that matches.
         if !self.goals.held.is_empty() {
             return;
@@ -261,30 +262,30 @@ impl Offline {
         let used: BTreeSet<u32> = goals.flat_map(|(_, clusters)| clusters).collect();
         for cluster in self.clusters.iter().filter(|cluster| !used.contains(&cluster.number)) {
             if let Some(item) = self.catalog.clusters.get(&cluster.name) {
-                found.insert(item.defect("", "no bundle targets this cluster").as_note());
+                defects.insert(item.defect("", "no bundle targets this cluster").as_note());
             }
         }
     }
 
     /// Notes on how each bundle's rollout policy applies to its clusters.
-    fn paces(&self, found: &mut BTreeSet<Defect>) {
+    fn paces(&self, defects: &mut BTreeSet<Defect>) {
         let fleet = self.role.fleet(&self.catalog);
         let maintenance =
             |name: &str| fleet.clusters.get(name).map(|item| &item.spec.maintenance[..]).unwrap_or_default();
-        for (full, goal) in &self.goals.bundles {
-            let policy = self.catalog.bundles.get(full).and_then(|item| self.catalog.policy_of(item));
+        for (full_path, goal) in &self.goals.bundles {
+            let policy = self.catalog.bundles.get(full_path).and_then(|item| self.catalog.policy_of(item));
             let clusters: RoaringBitmap = goal.pairs.iter().flat_map(|(_, clusters)| clusters).collect();
             let Some(policy) = policy.filter(|_| !clusters.is_empty()) else { continue };
-            let clusters = self.clusters.iter().filter(|one| clusters.contains(one.number));
-            let clusters = clusters.map(|one| Candidate {
-                number: one.number,
-                name: &one.name,
-                labels: &one.labels,
+            let clusters = self.clusters.iter().filter(|entry| clusters.contains(entry.number));
+            let clusters = clusters.map(|entry| Candidate {
+                number: entry.number,
+                name: &entry.name,
+                labels: &entry.labels,
                 is_aside: false,
             });
             let notes = rollout::notes(&policy.spec, &clusters.collect::<Vec<_>>(), maintenance);
-            let own = full.strip_prefix(&format!("{}/", self.role.source)).unwrap_or(full);
-            found.extend(
+            let own = full_path.strip_prefix(&format!("{}/", self.role.source)).unwrap_or(full_path);
+            defects.extend(
                 notes
                     .into_iter()
                     .map(|(path, message)| policy.defect(&path, format!("bundle {own}: {message}")).as_note()),
@@ -295,24 +296,24 @@ impl Offline {
     /// The metadata of all renderings, by the bundle's full name.
     fn metas(&self) -> BTreeMap<&str, Vec<&VariantMeta>> {
         let metas = self.rendered.iter();
-        metas.map(|(full, all)| (full.as_str(), all.values().map(|one| &one.meta).collect())).collect()
+        metas.map(|(full_path, all)| (full_path.as_str(), all.values().map(|item| &item.meta).collect())).collect()
     }
 
     /// The objects that a cluster would get from a bundle, with variables substituted, in the variant's order.
     pub fn render(&self, bundle: &str, cluster: &str) -> Result<Vec<Json>, OfflineError> {
-        let full = full_name(&self.role.source, bundle);
+        let full_path = full_name(&self.role.source, bundle);
         let cluster = self.cluster(cluster)?;
-        self.check_good(&full)?;
-        let not_deployed = || OfflineError::NotDeployed { bundle: full.clone(), cluster: cluster.name.clone() };
-        let goal = self.goals.bundles.get(&full).ok_or_else(not_deployed)?;
+        self.check_good(&full_path)?;
+        let not_deployed = || OfflineError::NotDeployed { bundle: full_path.clone(), cluster: cluster.name.clone() };
+        let goal = self.goals.bundles.get(&full_path).ok_or_else(not_deployed)?;
         let (content, _) =
             goal.pairs.iter().find(|(_, clusters)| clusters.contains(cluster.number)).ok_or_else(not_deployed)?;
-        self.bound(&full, content)
+        self.bound(&full_path, content)
     }
 
-    fn bound(&self, full: &str, content: &PairContent) -> Result<Vec<Json>, OfflineError> {
-        let unknown = || OfflineError::Unknown(format!("bundle {full} is not rendered"));
-        let rendered = self.rendered(full, &content.variant).ok_or_else(unknown)?;
+    fn bound(&self, full_path: &str, content: &PairContent) -> Result<Vec<Json>, OfflineError> {
+        let unknown = || OfflineError::Unknown(format!("bundle {full_path} is not rendered"));
+        let rendered = self.rendered(full_path, &content.variant).ok_or_else(unknown)?;
         let (mut objects, mut changed) = (Vec::new(), Vec::new());
         for object in &rendered.objects {
             let manifest = object.manifest();
@@ -328,17 +329,17 @@ impl Offline {
 
     /// The value and origin of each of a bundle's variables in a cluster; `None` for one without a value.
     pub fn variables(&self, bundle: &str, cluster: &str) -> Result<BTreeMap<String, Option<Resolved>>, OfflineError> {
-        let full = full_name(&self.role.source, bundle);
+        let full_path = full_name(&self.role.source, bundle);
         let cluster = self.cluster(cluster)?;
-        let Some(item) = self.catalog.bundles.get(&full) else {
-            return Err(self.no_bundle(&full));
+        let Some(item) = self.catalog.bundles.get(&full_path) else {
+            return Err(self.no_bundle(&full_path));
         };
-        let index: Index = self.clusters.iter().map(|one| (one.number, &one.labels)).collect();
+        let index: Index = self.clusters.iter().map(|entry| (entry.number, &entry.labels)).collect();
         let common = self.common();
         let layers: Layers<'_> = layers(&common, item, &index);
         let mut names: BTreeSet<&str> = item.spec.variables.keys().map(String::as_str).collect();
         if names.remove("cluster") {
-            names.extend(self.used(&full).into_iter().filter(|name| name.starts_with("cluster.")));
+            names.extend(self.used(&full_path).into_iter().filter(|name| name.starts_with("cluster.")));
         }
         Ok(names.into_iter().map(|name| (name.to_owned(), layers.resolve(name, cluster))).collect())
     }
@@ -378,10 +379,10 @@ impl Offline {
     }
 
     /// The variables that a bundle uses, whether bound early or late.
-    fn used(&self, full: &str) -> BTreeSet<&str> {
-        let late = self.rendered.get(full).into_iter().flat_map(BTreeMap::values);
-        let early = self.wanted.recipes.get(full).into_iter().flat_map(Recipe::early_names);
-        late.flat_map(|one| one.meta.used()).chain(early).collect()
+    fn used(&self, full_path: &str) -> BTreeSet<&str> {
+        let late = self.rendered.get(full_path).into_iter().flat_map(BTreeMap::values);
+        let early = self.wanted.recipes.get(full_path).into_iter().flat_map(Recipe::early_names);
+        late.flat_map(|item| item.meta.used()).chain(early).collect()
     }
 
     fn cluster(&self, name: &str) -> Result<&ClusterFacts, OfflineError> {
@@ -391,20 +392,20 @@ impl Offline {
         })
     }
 
-    fn check_good(&self, full: &str) -> Result<(), OfflineError> {
-        if let Some(why) = self.goals.held.get(full) {
-            let is_own = |defect: &&Defect| defect.bundle.as_deref() == Some(full);
+    fn check_good(&self, full_path: &str) -> Result<(), OfflineError> {
+        if let Some(reason) = self.goals.held.get(full_path) {
+            let is_own = |defect: &&Defect| defect.bundle.as_deref() == Some(full_path);
             let defects = self.defects.iter().filter(is_own).cloned().collect();
-            return Err(OfflineError::Held { bundle: full.into(), why: why.clone(), defects });
+            return Err(OfflineError::Held { bundle: full_path.into(), why: reason.clone(), defects });
         }
-        if self.wanted.recipes.contains_key(full) { Ok(()) } else { Err(self.no_bundle(full)) }
+        if self.wanted.recipes.contains_key(full_path) { Ok(()) } else { Err(self.no_bundle(full_path)) }
     }
 
-    fn no_bundle(&self, full: &str) -> OfflineError {
+    fn no_bundle(&self, full_path: &str) -> OfflineError {
         let names = self.catalog.bundles.keys().chain(self.catalog.held.keys());
         let known: Vec<&str> =
             names.filter_map(|name| name.strip_prefix(&*self.role.source)?.strip_prefix('/')).collect();
-        let own = full.strip_prefix(&format!("{}/", self.role.source)).unwrap_or(full);
+        let own = full_path.strip_prefix(&format!("{}/", self.role.source)).unwrap_or(full_path);
         OfflineError::Unknown(unknown("bundle", own, &known))
     }
 }

@@ -34,8 +34,8 @@ impl Follower {
             }),
             "revoke" => self.operate(Deed::RevokeCluster(rest.into()))?,
             "rejects" => {
-                let (cluster, why) = rest.split_once(' ').context("no reason")?;
-                self.desk.refused.insert(cluster.into(), why.into());
+                let (cluster, reason) = rest.split_once(' ').context("no reason")?;
+                self.desk.refused.insert(cluster.into(), reason.into());
             }
             "suspend" => {
                 let mut arguments: Vec<&str> = rest.split(' ').collect();

@@ -199,7 +199,7 @@ impl Follower {
             .goals()
             .held
             .iter()
-            .map(|(name, why)| (name.clone(), Defect { message: why.clone(), since_unix_millis: Some(NOW) }))
+            .map(|(name, reason)| (name.clone(), Defect { message: reason.clone(), since_unix_millis: Some(NOW) }))
             .collect();
         let names = held.keys().chain(tree.goals().awaited.keys()).cloned().collect();
         self.desk.defects.insert(defects, held);

@@ -39,20 +39,20 @@ fn write(tree: &Offline, out: &mut String) -> std::fmt::Result {
         let labels: Vec<String> = cluster.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
         writeln!(out, "cluster {} {}", cluster.name, labels.join(","))?;
     }
-    for (full, why) in &tree.goals().held {
-        writeln!(out, "held {full}: {why}")?;
+    for (bundle_name, reason) in &tree.goals().held {
+        writeln!(out, "held {bundle_name}: {reason}")?;
     }
-    for full in tree.goals().bundles.keys() {
-        bundle(full, tree, out)?;
+    for bundle_name in tree.goals().bundles.keys() {
+        bundle(bundle_name, tree, out)?;
     }
     writeln!(out)
 }
 
-fn bundle(full: &str, tree: &Offline, out: &mut String) -> std::fmt::Result {
-    let (Some(goal), Some(recipe)) = (tree.goals().bundles.get(full), tree.recipe(full)) else {
-        return writeln!(out, "bundle {full} has no recipe");
+fn bundle(bundle_name: &str, tree: &Offline, out: &mut String) -> std::fmt::Result {
+    let (Some(goal), Some(recipe)) = (tree.goals().bundles.get(bundle_name), tree.recipe(bundle_name)) else {
+        return writeln!(out, "bundle {bundle_name} has no recipe");
     };
-    writeln!(out, "bundle {full} path={:?} guard={}", goal.path, guard(&goal.guard))?;
+    writeln!(out, "bundle {bundle_name} path={:?} guard={}", goal.path, guard(&goal.guard))?;
     // Serializing plain maps cannot fail.
     let settings = serde_json::to_string(&recipe.settings).unwrap_or_default();
     writeln!(out, "  settings {settings}")?;
@@ -70,12 +70,12 @@ fn bundle(full: &str, tree: &Offline, out: &mut String) -> std::fmt::Result {
             .map(|cluster| &*cluster.name)
             .collect();
         writeln!(out, "  in {} with {}", names.join(", "), variables(&content.variables))?;
-        match tree.rendered(full, &content.variant).map_or(0, |rendered| rendered.variant.settings.apply_rules) {
+        match tree.rendered(bundle_name, &content.variant).map_or(0, |rendered| rendered.variant.settings.apply_rules) {
             0 => {}
             rules => writeln!(out, "    requires apply rules {rules}")?,
         }
         let Some(first) = names.first() else { continue };
-        match tree.render(full, first) {
+        match tree.render(bundle_name, first) {
             Ok(objects) => {
                 for object in objects {
                     writeln!(out, "    {object}")?;

@@ -64,7 +64,7 @@ fn dependencies(folder: &str, chart: String, reader: &mut Reader<'_>) -> (String
 /// into archives.
 fn pin_dependencies(folder: &str, file: &str, dependencies: &[Node], reader: &mut Reader<'_>) {
     let mut helm_lock = None;
-    for (at, dependency) in dependencies.iter().enumerate() {
+    for (index, dependency) in dependencies.iter().enumerate() {
         let (name, url) = (scalar(dependency, "name"), scalar(dependency, "repository"));
         let Ok(mut origin) = Origin::in_repository(url, name, scalar(dependency, "version")) else { continue };
         if is_in_charts(folder, name, reader) {
@@ -73,7 +73,7 @@ fn pin_dependencies(folder: &str, file: &str, dependencies: &[Node], reader: &mu
         if is_range(&origin.version)
             && let Some(lock) = helm_lock.get_or_insert_with(|| read_helm_lock(file, reader))
             && let all = lock.list("dependencies")
-            && let Some(locked) = all.get(at).into_iter().chain(all).find(|one| scalar(one, "name") == name)
+            && let Some(locked) = all.get(index).into_iter().chain(all).find(|item| scalar(item, "name") == name)
         {
             // Both must hold, so that an outdated Chart.lock fails instead of overriding the range.
             let both = |range: &str| format!("{}, ={}", range.trim(), scalar(locked, "version"));
@@ -130,8 +130,8 @@ mod tests {
     }
 
     fn chain(length: usize) -> Snapshot {
-        let text = |at| format!("name: c\ndependencies:\n- name: d\n  repository: file://../c{}\n", at + 1);
-        snapshot((0..length).map(|at| (format!("c{at}/Chart.yaml"), text(at))))
+        let text = |index| format!("name: c\ndependencies:\n- name: d\n  repository: file://../c{}\n", index + 1);
+        snapshot((0..length).map(|index| (format!("c{index}/Chart.yaml"), text(index))))
     }
 
     #[test]
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn stops_scanning_at_the_file_limit() {
-        let files = (0..3 * limits::CHART_FILES_MAX).map(|at| (format!("f/{at:06}"), String::new()));
+        let files = (0..3 * limits::CHART_FILES_MAX).map(|index| (format!("f/{index:06}"), String::new()));
         let large = snapshot(files.chain([("Chart.yaml".to_owned(), "name: c".to_owned())]));
         let mut reader = Reader::new(&large);
         take("", &mut reader);

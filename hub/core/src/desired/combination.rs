@@ -100,8 +100,8 @@ impl Recipe {
         for provider in &self.providers {
             provider.add_to(&mut all, common, clusters, tools);
         }
-        for one in &mut all {
-            one.input.digest = address(&one.input);
+        for entry in &mut all {
+            entry.input.digest = address(&entry.input);
         }
         Ok(all)
     }
@@ -117,8 +117,8 @@ impl Recipe {
                 *groups.entry((*engine_input, Vec::new())).or_default() |= members;
             }
         }
-        for (at, override_spec) in item.spec.overrides.iter().enumerate() {
-            if self.extras.get(at).is_none_or(Extra::is_empty) {
+        for (position, override_spec) in item.spec.overrides.iter().enumerate() {
+            if self.extras.get(position).is_none_or(Extra::is_empty) {
                 continue;
             }
             let matched = index.select(&override_spec.selector);
@@ -127,7 +127,7 @@ impl Recipe {
                 let (with, without) = (&members & &matched, &members - &matched);
                 if !with.is_empty() {
                     let mut overrides = overrides.clone();
-                    overrides.push(at);
+                    overrides.push(position);
                     *groups.entry((engine_input, overrides)).or_default() |= with;
                 }
                 if !without.is_empty() {
@@ -140,13 +140,14 @@ impl Recipe {
 
     fn needs(&self, engine_input: usize, overrides: &[usize]) -> BTreeSet<Need> {
         let mut needs = self.ways.get(engine_input).map(|engine_input| engine_input.needs.clone()).unwrap_or_default();
-        needs.extend(overrides.iter().filter_map(|at| self.extras.get(*at)).flat_map(|extra| extra.needs.clone()));
+        needs
+            .extend(overrides.iter().filter_map(|index| self.extras.get(*index)).flat_map(|extra| extra.needs.clone()));
         needs
     }
 
     fn input(&self, (engine_input, overrides, early): Shape, tools: &Tools) -> RenderInput {
         let engine_input = self.ways.get(engine_input).cloned().unwrap_or_default();
-        let overrides: Vec<_> = overrides.iter().filter_map(|at| self.extras.get(*at)).collect();
+        let overrides: Vec<_> = overrides.iter().filter_map(|index| self.extras.get(*index)).collect();
         let mut how = engine_input.how;
         if let How::Helm(helm) = &mut how {
             helm.values.extend(overrides.iter().flat_map(|extra| extra.values.clone()));
@@ -186,7 +187,7 @@ fn unfit<'a>(table: &'a Variables, needs: &'a BTreeSet<Need>) -> impl Iterator<I
         Some(value) if sops::in_text(value.text()) => {
             Some(format!("SOPS ciphertext is not decrypted, so variable {} has no plain value", need.name))
         }
-        Some(value) => check_value(need.form, value).err().map(|bad| format!("variable {} {bad}", need.name)),
+        Some(value) => check_value(need.form, value).err().map(|error| format!("variable {} {error}", need.name)),
     })
 }
 
@@ -214,7 +215,7 @@ fn address(input: &RenderInput) -> Digest {
     let patches: Vec<String> = patches.iter().map(|patch| patch.digest.to_string()).collect();
     let inflated = (!additions.inflations.is_empty()).then_some(&tools.helm);
     let providers: Vec<_> =
-        providers.iter().map(|one| (&one.bundle, one.input.as_ref().map(|input| input.digest))).collect();
+        providers.iter().map(|item| (&item.bundle, item.input.as_ref().map(|input| input.digest))).collect();
     let key = json!([how, settings, path, patches, patched, early.0, additions, inflated, providers]);
     let head = [&b"rendering"[..], &RENDERER_VERSION.to_be_bytes()].map(<[u8]>::to_vec);
     let key = key.to_string().into_bytes();

@@ -12,13 +12,14 @@ use crate::source::catalog::{Catalog, Defect};
 /// name.
 #[must_use]
 pub fn forbidden(catalog: &Catalog, metas: &BTreeMap<&str, Vec<&VariantMeta>>) -> Vec<Defect> {
-    let mut found = Vec::new();
-    let Some(may) = &catalog.may else { return found };
-    for (full, item) in &catalog.bundles {
-        let metas = metas.get(full.as_str()).into_iter().flatten();
+    let mut defects = Vec::new();
+    let Some(may) = &catalog.may else { return defects };
+    for (bundle_name, item) in &catalog.bundles {
+        let metas = metas.get(bundle_name.as_str()).into_iter().flatten();
         // Names that contain variables cannot be checked without a cluster.
-        let problems = metas.flat_map(|meta| may.problems(meta, &Variables::default()).unwrap_or_default());
-        found.extend(problems.map(|message| item.defect("spec.path", message).holding(full)));
+        let identities = metas.flat_map(|meta| meta.identities(&Variables::default()).unwrap_or_default());
+        let problems = identities.filter_map(|identity| may.problem(&identity));
+        defects.extend(problems.map(|message| item.defect("spec.path", message).holding(bundle_name)));
     }
-    found
+    defects
 }

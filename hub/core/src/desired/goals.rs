@@ -137,30 +137,30 @@ pub fn goals_after(inputs: Inputs<'_>, hub_guard: &Guard, last: Option<Last<'_>>
     let clusters = Clusters { index: &index, by_number: &by_number };
     let mut goals = Goals { held: inputs.catalog.held.clone(), ..Goals::default() };
     goals.held.extend(inputs.wanted.held.clone());
-    for (full, recipe) in &inputs.wanted.recipes {
-        let Some(item) = inputs.catalog.bundles.get(full) else {
+    for (bundle_name, recipe) in &inputs.wanted.recipes {
+        let Some(item) = inputs.catalog.bundles.get(bundle_name) else {
             continue;
         };
         goals.defects.extend(unseen_targets(item, &index, &excluded));
-        if last.is_some_and(|last| last.has_same(full, item, recipe)) {
-            goals.same.insert(full.clone());
+        if last.is_some_and(|last| last.has_same(bundle_name, item, recipe)) {
+            goals.same.insert(bundle_name.clone());
             continue;
         }
         let result = recipe.combinations(item, inputs.common, clusters, inputs.tools).and_then(|combinations| {
-            let Some(rendered) = rendered(combinations, clusters, inputs.renderings, full, &mut goals) else {
+            let Some(rendered) = rendered(combinations, clusters, inputs.renderings, bundle_name, &mut goals) else {
                 return Ok(None);
             };
             One { inputs, item, recipe, rendered, clusters }.goals(hub_guard).map(Some)
         });
         match result {
             Ok(Some(bundle)) => {
-                goals.bundles.insert(full.clone(), bundle);
+                goals.bundles.insert(bundle_name.clone(), bundle);
             }
             Ok(None) => {}
             Err(defects) => {
-                let why = defects.first().map_or("the bundle has a defect", |defect| &defect.message);
-                goals.held.insert(full.clone(), why.to_owned());
-                goals.defects.extend(defects.into_iter().map(|defect| defect.holding(full)));
+                let reason = defects.first().map_or("the bundle has a defect", |defect| &defect.message);
+                goals.held.insert(bundle_name.clone(), reason.to_owned());
+                goals.defects.extend(defects.into_iter().map(|defect| defect.holding(bundle_name)));
             }
         }
     }
@@ -190,8 +190,11 @@ impl Goals {
         let index: Index = visible.map(|cluster| (cluster.number, &cluster.labels)).collect();
         // The last valid version of a declaration does not show which clusters the invalid one selects.
         let clusters = if catalog.held.is_empty() && catalog.boundaries.is_empty() {
-            let targets =
-                self.held.keys().filter_map(|full| catalog.bundles.get(full)).flat_map(|item| &item.spec.targets);
+            let targets = self
+                .held
+                .keys()
+                .filter_map(|bundle_name| catalog.bundles.get(bundle_name))
+                .flat_map(|item| &item.spec.targets);
             targets.fold(RoaringBitmap::new(), |all, target| all | index.select(&target.selector))
         } else {
             index.all().clone()
@@ -202,11 +205,11 @@ impl Goals {
 
     /// Keeps replaced bundles whose successor is held, because it cannot take over their objects yet.
     pub fn await_successors(&mut self, catalog: &Catalog) {
-        let held = self.held.keys().filter_map(|full| Some((full, catalog.bundles.get(full)?)));
-        for (full, item) in held {
+        let held = self.held.keys().filter_map(|bundle_name| Some((bundle_name, catalog.bundles.get(bundle_name)?)));
+        for (bundle_name, item) in held {
             let replaced = item.spec.replaces.iter().map(|old| full_name(&item.source, old));
             let removed = replaced.filter(|old| !catalog.bundles.contains_key(old) && !catalog.held.contains_key(old));
-            self.awaited.extend(removed.map(|old| (old, full.clone())));
+            self.awaited.extend(removed.map(|old| (old, bundle_name.clone())));
         }
     }
 }
@@ -223,10 +226,10 @@ impl Inputs<'_> {
 }
 
 impl Last<'_> {
-    fn has_same(&self, full: &str, item: &Declared<BundleSpec>, recipe: &Recipe) -> bool {
-        self.bundles.contains(full)
-            && self.inputs.catalog.bundles.get(full) == Some(item)
-            && self.inputs.wanted.recipes.get(full) == Some(recipe)
+    fn has_same(&self, bundle_name: &str, item: &Declared<BundleSpec>, recipe: &Recipe) -> bool {
+        self.bundles.contains(bundle_name)
+            && self.inputs.catalog.bundles.get(bundle_name) == Some(item)
+            && self.inputs.wanted.recipes.get(bundle_name) == Some(recipe)
     }
 }
 
@@ -239,9 +242,9 @@ fn unseen_targets(item: &Declared<BundleSpec>, visible: &Index, excluded: &Index
     let excluded_only = targets.filter(|(_, target)| {
         visible.select(&target.selector).is_empty() && !excluded.select(&target.selector).is_empty()
     });
-    let note = |(at, _)| {
+    let note = |(index, _)| {
         let message = "the target matches only clusters that may.clusters of this Source excludes";
-        item.defect(&format!("spec.targets.{at}"), message).as_note()
+        item.defect(&format!("spec.targets.{index}"), message).as_note()
     };
     excluded_only.map(note).collect()
 }
@@ -251,7 +254,7 @@ fn rendered<'a>(
     combinations: Vec<Combination>,
     known: Clusters<'_>,
     renderings: &'a Renderings,
-    full: &str,
+    bundle_name: &str,
     goals: &mut Goals,
 ) -> Option<Vec<(&'a Rendering, RoaringBitmap)>> {
     let (mut found, mut is_complete) = (Vec::new(), true);
@@ -261,8 +264,8 @@ fn rendered<'a>(
         }
         is_complete = false;
         let has_failed = renderings.failed.contains(&digest);
-        let why = if has_failed { "rendering failed" } else { "rendering is in progress" };
-        goals.held.insert(full.to_owned(), why.into());
+        let reason = if has_failed { "rendering failed" } else { "rendering is in progress" };
+        goals.held.insert(bundle_name.to_owned(), reason.into());
         if !has_failed {
             goals.missing.push(input());
         }
@@ -382,18 +385,18 @@ impl One<'_> {
         let tables = tables.keys().take(if meta.binds_identities() { usize::MAX } else { 1 });
         for table in tables {
             // Missing values have already been reported.
-            found.extend(may.problems(meta, table).unwrap_or_default());
+            found.extend(meta.identities(table).iter().flatten().filter_map(|identity| may.problem(identity)));
         }
         found.dedup();
     }
 
-    fn shorten(&self, field: &str, mut found: Vec<String>) -> Vec<Defect> {
-        let rest = found.len().saturating_sub(SPELLED_OUT_MAX);
-        found.truncate(SPELLED_OUT_MAX);
+    fn shorten(&self, field: &str, mut defects: Vec<String>) -> Vec<Defect> {
+        let rest = defects.len().saturating_sub(SPELLED_OUT_MAX);
+        defects.truncate(SPELLED_OUT_MAX);
         if rest > 0 {
-            found.push(format!("and {rest} more similar defects"));
+            defects.push(format!("and {rest} more similar defects"));
         }
-        found.into_iter().map(|problem| self.item.defect(field, problem)).collect()
+        defects.into_iter().map(|problem| self.item.defect(field, problem)).collect()
     }
 }
 
@@ -408,7 +411,7 @@ fn problems(meta: &VariantMeta, table: &Variables) -> Vec<String> {
                 None => Problem::Missing(name),
                 Some(value) => match check_value(used.form, value) {
                     Ok(()) => continue,
-                    Err(bad) => Problem::BadValue { name, bad },
+                    Err(error) => Problem::BadValue { name, bad: error },
                 },
             };
             let (object, pointer) = (object.identity.to_string(), used.pointer.clone());

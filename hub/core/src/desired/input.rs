@@ -53,8 +53,8 @@ impl RenderInput {
     #[must_use]
     pub fn archives(&self) -> Vec<(&Origin, Option<&str>, Digest)> {
         let own = if let How::Helm(helm) = &self.how { Some(&helm.chart) } else { None };
-        let subcharts = self.additions.subcharts.iter().map(|one| &one.chart);
-        let inflated = self.additions.inflations.iter().map(|one| &one.helm.chart);
+        let subcharts = self.additions.subcharts.iter().map(|item| &item.chart);
+        let inflated = self.additions.inflations.iter().map(|item| &item.helm.chart);
         own.into_iter()
             .chain(subcharts)
             .chain(inflated)

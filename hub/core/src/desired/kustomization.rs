@@ -90,8 +90,8 @@ enum May {
 
 impl Walk<'_> {
     fn folder(&mut self, folder: &str, from: Option<Place<'_>>) {
-        if let Some(location) = from.filter(|_| self.way.iter().any(|one| one == folder)) {
-            let cycle = self.way.iter().map(|one| shown(one)).collect::<Vec<_>>().join(" → ");
+        if let Some(location) = from.filter(|_| self.way.iter().any(|item| item == folder)) {
+            let cycle = self.way.iter().map(|item| shown(item)).collect::<Vec<_>>().join(" → ");
             let message = format!("kustomization cycle: {cycle} → {}", shown(folder));
             return self.reader.defect(location.file, location.line, &message);
         }
@@ -120,8 +120,8 @@ impl Walk<'_> {
             let message = format!("the kustomization includes more than {max} folders; split the bundle");
             return self.reader.defect(folder, 0, &message);
         }
-        let at = |name: &&str| join(folder, name).filter(|path| self.reader.found(path) == Found::File);
-        let files: Vec<String> = NAMES.iter().filter_map(at).collect();
+        let locate = |name: &&str| join(folder, name).filter(|path| self.reader.found(path) == Found::File);
+        let files: Vec<String> = NAMES.iter().filter_map(locate).collect();
         let file = match files.as_slice() {
             [file] => file.clone(),
             [] => {
@@ -142,7 +142,7 @@ impl Walk<'_> {
         match yaml::read(&bytes) {
             Err(error) => self.reader.defect(&file, error.line, &error.message),
             Ok(documents) => {
-                let mut roots = documents.into_iter().filter(|one| !one.root.is_null());
+                let mut roots = documents.into_iter().filter(|item| !item.root.is_null());
                 let Some(first) = roots.next() else {
                     return self.reader.defect(&file, 0, "the kustomization is empty; write at least `resources: []`");
                 };
@@ -165,7 +165,7 @@ impl Walk<'_> {
     }
 
     fn kustomization(&mut self, file: &str, folder: &str, root: &Node) {
-        let at = |line| Place { file, folder, line };
+        let locate = |line| Place { file, folder, line };
         for (field, accepts) in [
             ("resources", May::Both),
             ("bases", May::Folder),
@@ -175,31 +175,31 @@ impl Walk<'_> {
         ] {
             for entry in root.list(field) {
                 if let Some(path) = entry.text() {
-                    self.entry(at(entry.line), path, accepts);
+                    self.entry(locate(entry.line), path, accepts);
                 }
             }
         }
         for field in ["patchesStrategicMerge", "generators", "transformers", "validators"] {
             for entry in root.list(field) {
                 if let Some(text) = entry.text() {
-                    self.file_or_inline(at(entry.line), text, field);
+                    self.file_or_inline(locate(entry.line), text, field);
                 }
             }
         }
         for field in ["patches", "patchesJson6902", "replacements"] {
             for path in root.list(field).iter().filter_map(|entry| entry.get("path")) {
                 if let Some(text) = path.text() {
-                    self.entry(at(path.line), text, May::File);
+                    self.entry(locate(path.line), text, May::File);
                 }
             }
         }
         if let Some(path) = root.at(["openapi", "path"])
             && let Some(text) = path.text()
         {
-            self.entry(at(path.line), text, May::File);
+            self.entry(locate(path.line), text, May::File);
         }
-        self.generators(at(0), root);
-        self.helm_charts(at(0), root);
+        self.generators(locate(0), root);
+        self.helm_charts(locate(0), root);
     }
 
     /// Follows a URL to the copy that `drover lock` stored.
@@ -309,9 +309,9 @@ impl Walk<'_> {
             Err(message) => self.reader.defect(location.file, 0, &message),
         }
         for field in ["configMapGenerator", "secretGenerator"] {
-            for one in root.list(field) {
-                let files = one.list("files").iter().map(|entry| (entry, true));
-                let envs = one.list("envs").iter().chain(one.get("env")).map(|entry| (entry, false));
+            for item in root.list(field) {
+                let files = item.list("files").iter().map(|entry| (entry, true));
+                let envs = item.list("envs").iter().chain(item.get("env")).map(|entry| (entry, false));
                 for (entry, is_named) in files.chain(envs) {
                     let Some(text) = entry.text() else { continue };
                     let path = if is_named { text.split_once('=').map_or(text, |(_, path)| path) } else { text };

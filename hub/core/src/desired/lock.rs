@@ -205,7 +205,7 @@ impl Lock {
     /// Parses a lock file. An error has the line and the message.
     pub fn read(bytes: &[u8]) -> Result<Self, (u32, String)> {
         let documents = yaml::read(bytes).map_err(|error| (error.line, error.message))?;
-        let mut roots = documents.into_iter().filter(|one| !one.root.is_null());
+        let mut roots = documents.into_iter().filter(|item| !item.root.is_null());
         let Some(first) = roots.next() else { return Ok(Self::default()) };
         let file: File = yaml::from_node(&first.root).map_err(|error| (error.line, error.message))?;
         if ![API_VERSION, API_VERSION_2].contains(&&*file.api_version) || file.kind != KIND {
@@ -214,8 +214,8 @@ impl Lock {
                 format!("unsupported apiVersion or kind of the lock file; `drover lock` writes {API_VERSION} {KIND}"),
             ));
         }
-        let read = |(at, entry): (usize, Entry)| {
-            let line = first.root.line_at(["charts", &at.to_string()]);
+        let read = |(index, entry): (usize, Entry)| {
+            let line = first.root.line_at(["charts", &index.to_string()]);
             let digest = entry.digest.strip_prefix("sha256:").and_then(|hex| hex.parse().ok());
             let digest = digest.ok_or_else(|| {
                 (line, "digest must be `sha256:` followed by 64 hex digits; run `drover lock`".into())

@@ -124,7 +124,7 @@ impl ObjectMeta {
     pub fn of(settings: &Settings, object: &Object) -> Result<Self, MetaError> {
         let manifest = object.manifest();
         let digest = object.digest;
-        let mut identity = identity(&manifest).map_err(|bad| MetaError::Object { digest, bad })?;
+        let mut identity = identity(&manifest).map_err(|error| MetaError::Object { digest, bad: error })?;
         if identity.namespace.is_empty() && kind_scope::scope(&identity.kind) != Some(kind_scope::Scope::Cluster) {
             identity.namespace = settings.namespace.clone().unwrap_or_default();
         }

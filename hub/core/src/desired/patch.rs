@@ -66,11 +66,11 @@ impl Maker<'_> {
     ) -> Vec<Arc<Patch>> {
         let mut inlined = Vec::new();
         let mut reader = Reader::new(self.snapshot);
-        for (at, patch) in patches.iter().enumerate() {
+        for (index, patch) in patches.iter().enumerate() {
             if budget.is_full() {
                 break;
             }
-            let field = format!("{field}.{at}");
+            let field = format!("{field}.{index}");
             let Some(map) = patch.as_object() else {
                 let message = "a patch must be a map with `patch` or `path`, and `target`, as in a kustomization";
                 build.defects.push(self.item.defect(&field, message));

@@ -103,7 +103,7 @@ pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
         parts.extend(goal_parts(id, name, desired).into_iter().map(Command::Goal));
     }
     let prefix = format!("{}/", head.source);
-    let gone: Vec<String> = fleet
+    let removed: Vec<String> = fleet
         .bundles
         .iter()
         .filter(|(name, bundle)| {
@@ -123,10 +123,10 @@ pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
             && known.defects == head.defects
             && known.gap == gap
     });
-    if same_head && bundles.is_empty() && gone.is_empty() {
+    if same_head && bundles.is_empty() && removed.is_empty() {
         return Vec::new();
     }
-    let (bundles, gone, heads) = heads(id, bundles, gone);
+    let (bundles, removed, heads) = heads(id, bundles, removed);
     parts.extend(heads.into_iter().map(Command::Heads));
     parts.push(Command::Publish(Publish {
         publish: id,
@@ -135,7 +135,7 @@ pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
         catalog: head.catalog,
         defects: head.defects,
         bundles,
-        gone,
+        gone: removed,
         parts: u32::try_from(parts.len()).unwrap_or(u32::MAX),
         gap,
     }));
@@ -147,14 +147,14 @@ pub fn publish(fleet: &Fleet, head: &Head) -> Vec<Command> {
 fn heads(
     publish: Digest,
     bundles: Vec<BundleHead>,
-    gone: Vec<String>,
+    removed: Vec<String>,
 ) -> (Vec<BundleHead>, Vec<String>, Vec<HeadsPart>) {
-    let (mut budget, mut full) = (Room::default(), Vec::new());
+    let (mut budget, mut full_parts) = (Room::default(), Vec::new());
     let mut part = HeadsPart { publish, bundles: Vec::new(), gone: Vec::new() };
     let mut reserve = |part: &mut HeadsPart, bytes| {
         if !budget.takes(bytes) {
             let next = HeadsPart { publish, bundles: Vec::new(), gone: Vec::new() };
-            full.push(std::mem::replace(part, next));
+            full_parts.push(std::mem::replace(part, next));
             budget = Room::default();
             budget.takes(bytes);
         }
@@ -164,11 +164,11 @@ fn heads(
         reserve(&mut part, head.bundle.len() + head.path.len() + kinds + 256);
         part.bundles.push(head);
     }
-    for name in gone {
+    for name in removed {
         reserve(&mut part, name.len() + 8);
         part.gone.push(name);
     }
-    (part.bundles, part.gone, full)
+    (part.bundles, part.gone, full_parts)
 }
 
 /// Limits a command to half a log entry, because sizes are estimates and the rest of the command needs space too.

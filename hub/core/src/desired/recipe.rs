@@ -129,8 +129,8 @@ impl Maker<'_> {
         self.ways(&listed, &mut build);
         let mut budget = Room::default();
         build.recipe.patches = self.patches("spec.patches", &item.spec.patches, &mut budget, &mut build);
-        for (at, override_spec) in item.spec.overrides.iter().enumerate() {
-            let field = format!("spec.overrides.{at}");
+        for (index, override_spec) in item.spec.overrides.iter().enumerate() {
+            let field = format!("spec.overrides.{index}");
             let patches = self.patches(&format!("{field}.patches"), &override_spec.patches, &mut budget, &mut build);
             let mut extra = Extra { patches, ..Extra::default() };
             self.override_values(&field, override_spec, &listed, &mut extra, &mut build);
@@ -154,12 +154,12 @@ impl Maker<'_> {
     ) {
         let mut reader = Reader::new(self.snapshot);
         reader.values_bytes = build.values_bytes;
-        for (at, file) in override_spec.values_files.iter().enumerate() {
+        for (index, file) in override_spec.values_files.iter().enumerate() {
             match reader.values(&build.recipe.path, file) {
                 Some(layers) => extra.values.extend(layers),
                 None => {
                     let message = format!("values file {file} does not exist; give its path from the bundle's folder");
-                    build.defects.push(self.item.defect(&format!("{field}.valuesFiles.{at}"), message));
+                    build.defects.push(self.item.defect(&format!("{field}.valuesFiles.{index}"), message));
                 }
             }
         }
@@ -190,8 +190,8 @@ impl Maker<'_> {
         extra: &mut Extra,
         build: &mut Made,
     ) {
-        for (at, folder) in override_spec.components.iter().enumerate() {
-            let field = format!("{field}.components.{at}");
+        for (index, folder) in override_spec.components.iter().enumerate() {
+            let field = format!("{field}.components.{index}");
             if !build.recipe.ways.iter().any(|engine_input| matches!(engine_input.how, How::Kustomize { .. })) {
                 let message = "components need a kustomization; add a kustomization.yaml, or use patches";
                 return build.defects.push(self.item.defect(&field, message));
@@ -219,14 +219,14 @@ impl Maker<'_> {
             *credentials = credentials_for(origin);
         }
         build.remotes.extend(remotes);
-        for helm in additions.inflations.iter_mut().map(|one| &mut one.helm) {
+        for helm in additions.inflations.iter_mut().map(|item| &mut item.helm) {
             helm.api_versions.extend(render.api_versions.iter().cloned());
             if helm.kube_version.is_empty() {
                 helm.kube_version = render.kube_version.as_deref().unwrap_or(self.rules.kube_version).into();
             }
         }
-        let inflated = additions.inflations.iter_mut().map(|one| &mut one.helm.chart);
-        for chart in additions.subcharts.iter_mut().map(|one| &mut one.chart).chain(inflated) {
+        let inflated = additions.inflations.iter_mut().map(|item| &mut item.helm.chart);
+        for chart in additions.subcharts.iter_mut().map(|item| &mut item.chart).chain(inflated) {
             let Chart::Archive { origin, credentials, .. } = chart else { continue };
             *credentials = credentials_for(origin);
             if origin.is_of_this_machine() && !self.rules.is_local {
@@ -245,12 +245,12 @@ impl Maker<'_> {
             let engine_input = self.own_way(listed, build);
             build.recipe.ways.push(engine_input);
         }
-        for (at, target) in targets.iter().enumerate() {
+        for (index, target) in targets.iter().enumerate() {
             let Some(other) = &target.kustomize else {
                 build.recipe.targets.push(0);
                 continue;
             };
-            let engine_input = self.kustomize(&format!("spec.targets.{at}.kustomize"), &other.path, listed, build);
+            let engine_input = self.kustomize(&format!("spec.targets.{index}.kustomize"), &other.path, listed, build);
             let known = build.recipe.ways.iter().position(|known| *known == engine_input);
             let position = known.unwrap_or_else(|| {
                 build.recipe.ways.push(engine_input);
@@ -321,12 +321,12 @@ impl Maker<'_> {
             Ok(None) => self.folder_chart(&spec.chart, &mut reader, build),
         };
         let mut values_files = Vec::new();
-        for (at, file) in spec.values_files.iter().enumerate() {
+        for (index, file) in spec.values_files.iter().enumerate() {
             let target = join(&build.recipe.path, file);
             let found = target.as_deref().map_or(Found::Nothing, |target| reader.found(target));
             let Some(target) = target.filter(|_| found == Found::File) else {
                 let message = format!("values file {file} does not exist in the source");
-                build.defects.push(self.item.defect(&field(&format!("valuesFiles.{at}")), message));
+                build.defects.push(self.item.defect(&field(&format!("valuesFiles.{index}")), message));
                 continue;
             };
             reader.take(&target);
@@ -374,8 +374,9 @@ impl Maker<'_> {
         if has_chart {
             chart::take(&root, reader);
         } else {
-            let shown = if root.is_empty() { "." } else { &root };
-            let message = format!("folder {shown} has no Chart.yaml; for a remote chart, set repo or oci, and version");
+            let display_root = if root.is_empty() { "." } else { &root };
+            let message =
+                format!("folder {display_root} has no Chart.yaml; for a remote chart, set repo or oci, and version");
             build.defects.push(self.item.defect(field, message));
         }
         Chart::Folder(root)
@@ -414,8 +415,8 @@ impl Maker<'_> {
 
     fn manifests(&self, build: &mut Made) -> Way {
         let mut engine_input = Way::default();
-        if let Some(why) = self.is_nowhere(&build.recipe.path) {
-            build.defects.push(self.item.defect("spec.path", why));
+        if let Some(reason) = self.is_nowhere(&build.recipe.path) {
+            build.defects.push(self.item.defect("spec.path", reason));
             return engine_input;
         }
         match Plain::of(self, &build.recipe.path) {

@@ -86,9 +86,10 @@ impl RemoteBase {
 
 /// The length of the part of a URL's path that names the repository.
 fn repository_length(path: &str) -> usize {
-    if let Some(start) = path.find("_git/").map(|at| at + "_git/".len()) {
-        return path[start..].find('/').map_or(path.len(), |at| start + at);
+    if let Some(start) = path.find("_git/").map(|offset| offset + "_git/".len()) {
+        return path[start..].find('/').map_or(path.len(), |offset| start + offset);
     }
-    let suffix = path.find(".git/").map(|at| at + ".git".len()).or(path.ends_with(".git").then_some(path.len()));
-    path.find("//").or(suffix).or(path.match_indices('/').nth(1).map(|(at, _)| at)).unwrap_or(path.len())
+    let suffix =
+        path.find(".git/").map(|offset| offset + ".git".len()).or(path.ends_with(".git").then_some(path.len()));
+    path.find("//").or(suffix).or(path.match_indices('/').nth(1).map(|(offset, _)| offset)).unwrap_or(path.len())
 }

@@ -34,7 +34,7 @@ pub fn find(value: &Json) -> Option<String> {
     match value {
         Json::String(text) => in_text(text).then(String::new),
         Json::Array(items) => {
-            items.iter().enumerate().find_map(|(at, item)| find(item).map(|rest| format!("/{at}{rest}")))
+            items.iter().enumerate().find_map(|(index, item)| find(item).map(|rest| format!("/{index}{rest}")))
         }
         Json::Object(map) => map.iter().find_map(|(key, item)| find(item).map(|rest| format!("/{key}{rest}"))),
         _ => None,

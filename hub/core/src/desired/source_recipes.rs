@@ -72,11 +72,11 @@ impl Turns {
         let mut boundaries: BTreeSet<String> = catalog.boundaries.clone();
         boundaries.extend(catalog.bundles.values().filter_map(|item| directory(&item.file, &item.spec.path)));
         let (mut result, mut budget) = (Wanted::default(), Room::default());
-        let bundles = || catalog.bundles.iter().filter(|(full, _)| !catalog.held.contains_key(*full));
-        for (full, item) in bundles() {
-            let progress = self.known.entry(full.clone()).or_insert_with(|| {
-                let (over, build) = (None, None);
-                Known { paths: budget.paths(item, snapshot), over, made: build }
+        let bundles = || catalog.bundles.iter().filter(|(bundle_name, _)| !catalog.held.contains_key(*bundle_name));
+        for (bundle_name, item) in bundles() {
+            let progress = self.known.entry(bundle_name.clone()).or_insert_with(|| {
+                let (limit_error, build) = (None, None);
+                Known { paths: budget.paths(item, snapshot), over: limit_error, made: build }
             });
             progress.over = budget.looks(progress.paths).err();
             if progress.over.is_none() {
@@ -88,9 +88,9 @@ impl Turns {
             }
         }
         if result.asks.is_empty() {
-            for (full, item) in bundles() {
-                if let Some(progress) = self.known.remove(full) {
-                    result.take(full, item, progress, &mut budget);
+            for (bundle_name, item) in bundles() {
+                if let Some(progress) = self.known.remove(bundle_name) {
+                    result.take(bundle_name, item, progress, &mut budget);
                 }
             }
             providers::link(catalog, &mut result.recipes);
@@ -100,27 +100,27 @@ impl Turns {
 }
 
 impl Wanted {
-    fn take(&mut self, full: &str, item: &Declared<BundleSpec>, progress: Known, budget: &mut Room) {
+    fn take(&mut self, bundle_name: &str, item: &Declared<BundleSpec>, progress: Known, budget: &mut Room) {
         if let Some(message) = progress.over {
-            return self.hold(full, item.defect("spec.path", message));
+            return self.hold(bundle_name, item.defect("spec.path", message));
         }
         let Some(build) = progress.made else { return };
         self.remotes.extend(build.remotes);
         self.defects.extend(build.notes.into_iter().map(Defect::shown));
         if let Some(first) = build.defects.first().cloned() {
-            self.hold(full, first);
-            self.defects.extend(build.defects.into_iter().skip(1).map(|defect| defect.shown().holding(full)));
+            self.hold(bundle_name, first);
+            self.defects.extend(build.defects.into_iter().skip(1).map(|defect| defect.shown().holding(bundle_name)));
         } else if let Err(message) = budget.reads(build.recipe.files().count()) {
-            self.hold(full, item.defect("spec.path", message));
+            self.hold(bundle_name, item.defect("spec.path", message));
         } else {
-            self.recipes.insert(full.to_owned(), build.recipe);
+            self.recipes.insert(bundle_name.to_owned(), build.recipe);
         }
     }
 
-    fn hold(&mut self, full: &str, defect: Defect) {
+    fn hold(&mut self, bundle_name: &str, defect: Defect) {
         let defect = defect.shown();
-        self.held.insert(full.to_owned(), format!("{}: {}", defect.file, defect.message));
-        self.defects.push(defect.holding(full));
+        self.held.insert(bundle_name.to_owned(), format!("{}: {}", defect.file, defect.message));
+        self.defects.push(defect.holding(bundle_name));
     }
 }
 

@@ -51,8 +51,8 @@ fn combinations(snapshot: &Snapshot, labels: &[(&str, &str)]) -> Result<Vec<Comb
     let wanted = wanted(&catalog, snapshot, "1.33".into());
     assert_eq!((&wanted.defects, &wanted.asks), (&Vec::new(), &Default::default()));
     let clusters = clusters(labels);
-    let index: Index = clusters.iter().map(|one| (one.number, &one.labels)).collect();
-    let by_number = clusters.iter().map(|one| (one.number, one)).collect();
+    let index: Index = clusters.iter().map(|entry| (entry.number, &entry.labels)).collect();
+    let by_number = clusters.iter().map(|entry| (entry.number, entry)).collect();
     let clusters = Clusters { index: &index, by_number: &by_number };
     let (item, common) = (&catalog.bundles["main/b"], Common::of([&catalog]));
     wanted.recipes["main/b"].combinations(item, &common, clusters, &Tools::default())
@@ -119,16 +119,16 @@ fn shapes(bundle: &str, files: &[(&str, &str)], labels: &[(&str, &str)]) -> Vec<
     let mut all = vec![("drover.yaml", bundle)];
     all.extend(files);
     let snapshot = snapshot(&all);
-    let shape = |one: &Combination| {
-        let how = match &one.input.how {
+    let shape = |item: &Combination| {
+        let how = match &item.input.how {
             How::Manifests => "manifests".to_owned(),
             How::Kustomize { root } => format!("kustomize {root}"),
             How::Helm(helm) => format!("helm {}", serde_json::to_string(&helm.values).unwrap()),
         };
-        let patches = one.input.patches.len();
+        let patches = item.input.patches.len();
         let early: Vec<String> =
-            one.input.early.0.iter().map(|(name, value)| format!("{name}={}", value.text())).collect();
-        format!("{how} patches={patches} early={} on={:?}", early.join(","), one.clusters.iter().collect::<Vec<_>>())
+            item.input.early.0.iter().map(|(name, value)| format!("{name}={}", value.text())).collect();
+        format!("{how} patches={patches} early={} on={:?}", early.join(","), item.clusters.iter().collect::<Vec<_>>())
     };
     let mut found: Vec<String> = combinations(&snapshot, labels).unwrap().iter().map(shape).collect();
     found.sort();
@@ -264,14 +264,14 @@ fn later_passes_rebuild_only_incomplete_bundles() {
 
 #[test]
 fn holds_charts_over_the_file_limit() {
-    let names = (0..60).map(|at| format!("b{at:02}"));
+    let names = (0..60).map(|index| format!("b{index:02}"));
     let mut text =
         names.map(|name| bundle(&name, "{path: b, render: {helm: {chart: ../c}}}") + "---\n").collect::<String>();
     text += &bundle("z", "{path: z}");
     let mut snapshot =
         snapshot(&[("drover.yaml", &text), ("c/Chart.yaml", "name: c"), ("b/x", "x"), ("z/a.yaml", "a")]);
     let file = snapshot.files["b/x"].clone();
-    snapshot.files.extend((0..20_000).map(|at| (format!("c/{at:05}"), file.clone())));
+    snapshot.files.extend((0..20_000).map(|index| (format!("c/{index:05}"), file.clone())));
     let catalog = catalog(&snapshot);
     let wanted = wanted(&catalog, &snapshot, "1.33".into());
     assert_eq!((wanted.held.len(), wanted.recipes.len()), (60, 1));
@@ -301,8 +301,10 @@ fn missing_folder_is_a_defect_not_an_empty_bundle() {
 
 #[test]
 fn patch_files_are_not_manifests() {
-    let over = "[{selector: {}, patches: [{path: sub/other.yaml}]}]";
-    let spec = format!("{{path: b, patches: [{{path: fix.yaml}}], overrides: {over}, targets: [{{selector: {{}}}}]}}");
+    let override_spec = "[{selector: {}, patches: [{path: sub/other.yaml}]}]";
+    let spec = format!(
+        "{{path: b, patches: [{{path: fix.yaml}}], overrides: {override_spec}, targets: [{{selector: {{}}}}]}}"
+    );
     let declared = bundle("b", &spec);
     let snapshot = snapshot(&[
         ("drover.yaml", &declared),

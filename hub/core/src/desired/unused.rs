@@ -14,10 +14,10 @@ pub fn unused(catalog: &Catalog, metas: &BTreeMap<&str, Vec<&VariantMeta>>) -> V
     let mut notes = Vec::new();
     own_checks(catalog, metas, &mut notes);
     // Skip the checks if a bundle has no valid version, because it might use anything.
-    let is_known = |full: &String| catalog.bundles.contains_key(full);
+    let is_known = |bundle_name: &String| catalog.bundles.contains_key(bundle_name);
     if catalog.held.keys().all(is_known) && !catalog.bundles.is_empty() {
         variables(catalog, &mut notes);
-        if catalog.bundles.keys().all(|full| metas.contains_key(full.as_str())) {
+        if catalog.bundles.keys().all(|bundle_name| metas.contains_key(bundle_name.as_str())) {
             fleet_checks(catalog, metas, &mut notes);
         }
     }
@@ -65,11 +65,11 @@ fn fleet_checks(catalog: &Catalog, metas: &BTreeMap<&str, Vec<&VariantMeta>>, no
 }
 
 fn own_checks(catalog: &Catalog, metas: &BTreeMap<&str, Vec<&VariantMeta>>, notes: &mut Vec<Defect>) {
-    for (full, item) in &catalog.bundles {
-        let (Some(metas), Some(health)) = (metas.get(full.as_str()), &item.spec.health) else { continue };
-        for (at, check) in health.checks.iter().enumerate() {
+    for (bundle_name, item) in &catalog.bundles {
+        let (Some(metas), Some(health)) = (metas.get(bundle_name.as_str()), &item.spec.health) else { continue };
+        for (index, check) in health.checks.iter().enumerate() {
             if !metas.iter().any(|meta| health::is_used(check, meta)) {
-                let path = format!("spec.health.checks.{at}");
+                let path = format!("spec.health.checks.{index}");
                 notes.push(item.defect(&path, "the health check matches no object of the bundle").as_note());
             }
         }

@@ -88,11 +88,11 @@ pub struct Resolved {
 pub fn layers<'a>(common: &'a Common<'a>, bundle: &'a Declared<BundleSpec>, index: &Index) -> Layers<'a> {
     let names = &bundle.spec.variables;
     let mut layers = Vec::new();
-    for (at, override_spec) in bundle.spec.overrides.iter().enumerate().rev() {
+    for (position, override_spec) in bundle.spec.overrides.iter().enumerate().rev() {
         layers.push(Layer {
-            place: format!("override {}", at + 1),
+            place: format!("override {}", position + 1),
             file: &bundle.file,
-            line: bundle.line_of(&format!("spec.overrides.{at}")),
+            line: bundle.line_of(&format!("spec.overrides.{position}")),
             lines: BTreeMap::new(),
             clusters: index.select(&override_spec.selector),
             values: override_spec.variables.iter().map(|(name, value)| (&**name, value)).collect(),
@@ -151,9 +151,9 @@ impl Layers<'_> {
     #[must_use]
     pub fn resolve_all(&self, name: &str, cluster: &ClusterFacts) -> Vec<Resolved> {
         if let Some(builtin) = own_fact(name, cluster) {
-            let place = || "the cluster itself".to_owned();
+            let origin = || "the cluster itself".to_owned();
             return builtin
-                .map(|value| Resolved { value, place: place(), file: String::new(), line: 0 })
+                .map(|value| Resolved { value, place: origin(), file: String::new(), line: 0 })
                 .into_iter()
                 .collect();
         }

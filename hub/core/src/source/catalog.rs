@@ -31,7 +31,7 @@ pub use amount::{Amount, Span};
 pub use guard::{Allowance, Guard, GuardSpec};
 pub(crate) use parse::directory;
 pub use parse::{Cache, Parsed, parse, parse_within};
-pub use scalar::{SCALAR, Scalar};
+pub use scalar::Scalar;
 pub use schema::schemas;
 pub use validate::url as check_url;
 
@@ -228,7 +228,5 @@ pub fn service_account(text: &str, namespace: Option<&str>) -> Result<ServiceAcc
     Ok(ServiceAccount { namespace: namespace.to_owned(), name: name.to_owned() })
 }
 
-#[cfg(test)]
-mod source_tests;
 #[cfg(test)]
 mod tests;

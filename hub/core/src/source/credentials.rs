@@ -56,7 +56,7 @@ pub struct Access {
 
 impl fmt::Debug for Access {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Access").field("name", &self.name).field("place", &self.place).finish_non_exhaustive()
+        f.debug_struct("Access").field("name", &self.name).field("location", &self.place).finish_non_exhaustive()
     }
 }
 

@@ -44,7 +44,7 @@ fn of(window: &Window, unix_millis: u64) -> Gate {
         return Gate::Shut(None);
     };
     let now = now.to_zoned_datetime(zone);
-    let millis = |at: &ZonedDateTime| u64::try_from(at.timestamp().as_millisecond()).unwrap_or_default();
+    let millis = |index: &ZonedDateTime| u64::try_from(index.timestamp().as_millisecond()).unwrap_or_default();
     let began = schedule.find_previous_occurrence(&now, true);
     if began.is_ok_and(|began| unix_millis.saturating_sub(millis(&began)) < window.duration.secs * 1_000) {
         return Gate::Open;

@@ -13,6 +13,7 @@ mod text;
 use proto_model::limits;
 use serde_json::Value as Json;
 
+pub(crate) use de::SCALAR;
 pub use de::{DeError, from_node, unknown};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -138,7 +139,7 @@ impl Node {
         for step in path {
             let next = match &node.data {
                 Data::List(items) => {
-                    step.parse::<usize>().ok().and_then(|at| items.get(at)).map(|item| (item.line, item))
+                    step.parse::<usize>().ok().and_then(|index| items.get(index)).map(|item| (item.line, item))
                 }
                 Data::Map(entries) => entries
                     .iter()

@@ -1,7 +1,7 @@
 //! Substitutes early variables into the inputs of Helm and Kustomize. Values are inserted after parsing, so that they
 //! cannot inject YAML syntax.
 
-use hub_core::desired::early::{self, Listed};
+use hub_core::desired::early_binding::{self, Listed};
 use hub_core::source::yaml;
 use proto_model::Variables;
 use proto_model::bind::{CLUSTER, is_flux};
@@ -25,7 +25,7 @@ impl<'a> Early<'a> {
 
     /// Uses the syntax of a bundle that lists these variables.
     pub(crate) fn with_syntax(mut self, binds: &Listed) -> Self {
-        self.listed.values_mut().for_each(|one| one.flux = is_flux(binds));
+        self.listed.values_mut().for_each(|item| item.flux = is_flux(binds));
         self
     }
 
@@ -35,16 +35,16 @@ impl<'a> Early<'a> {
     }
 
     pub(crate) fn json(&self, value: &Json) -> Result<Json, String> {
-        early::bind(value, self.variables, &self.listed)
+        early_binding::bind(value, self.variables, &self.listed)
     }
 
     pub(crate) fn text(&self, text: &str) -> Result<String, String> {
-        early::bind_text(text, self.variables, &self.listed)
+        early_binding::bind_text(text, self.variables, &self.listed)
     }
 
     /// Binds the literals of a kustomization's generators.
     pub(crate) fn generators(&self, kustomization: &Json) -> Result<Json, String> {
-        early::bind_generators(kustomization, self.variables, &self.listed)
+        early_binding::bind_generators(kustomization, self.variables, &self.listed)
     }
 
     /// Binds a Helm values file. The result is JSON, which is valid YAML. An error has the line and the message.
@@ -52,11 +52,11 @@ impl<'a> Early<'a> {
         let documents = yaml::read(bytes).map_err(|error| (error.line, error.message))?;
         // Helm reads only the first document.
         let Some(first) = documents.first() else { return Ok(bytes.to_vec()) };
-        let bound = self.json(&first.root.to_json()).map_err(|why| {
-            let pointer = why.split(": ").next().unwrap_or_default();
+        let bound = self.json(&first.root.to_json()).map_err(|reason| {
+            let pointer = reason.split(": ").next().unwrap_or_default();
             let steps: Vec<String> =
                 pointer.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~")).collect();
-            (first.root.line_at(steps.iter().map(String::as_str)), why)
+            (first.root.line_at(steps.iter().map(String::as_str)), reason)
         })?;
         Ok(bound.to_string().into_bytes())
     }
@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn reports_line_of_invalid_value() {
         let variables = variables(&[("n", "x")]);
-        let (line, why) = Early::of(&variables).values_file(b"a:\n  b: 1\n  c: ${n|int}\n").unwrap_err();
-        assert!(line == 3 && why.contains("/a/c"), "{line}: {why}");
+        let (line, reason) = Early::of(&variables).values_file(b"a:\n  b: 1\n  c: ${n|int}\n").unwrap_err();
+        assert!(line == 3 && reason.contains("/a/c"), "{line}: {reason}");
     }
 }

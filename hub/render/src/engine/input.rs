@@ -7,7 +7,7 @@ use hub_core::desired::RenderInput;
 use hub_core::source::catalog::Defect;
 use proto_model::{Digest, limits};
 
-use crate::engine::manifests::{at_file, too_large, too_many_bytes};
+use crate::error::{at_file, too_large, too_many_bytes};
 
 /// Contents by path.
 pub(crate) type Files = BTreeMap<String, Arc<[u8]>>;

@@ -9,48 +9,37 @@ use hub_core::source::catalog::Defect;
 use hub_core::source::kind_scope::{self, Scope};
 use hub_core::source::yaml::{self, Data, Node};
 use proto_model::object::identity;
-use proto_model::{GroupKind, Identity, Object, Variant, limits};
+use proto_model::{GroupKind, Identity, Object, limits};
 use serde_json::Value as Json;
 
 use crate::engine::input;
+use crate::error::{at_file, held, shorten};
 use crate::manifest::document::{self, Placed};
 use crate::manifest::{hooks, validate};
-
-/// A successful rendering.
-#[derive(Clone, Debug)]
-pub struct Rendered {
-    pub variant: Variant,
-    /// In the variant's order.
-    pub objects: Vec<Object>,
-    pub meta: VariantMeta,
-    /// Warnings that do not hold the bundle, such as skipped chart tests.
-    pub notes: Vec<Defect>,
-    /// The values that the placeholders in `objects` had in this run.
-    pub generated: crate::GeneratedValues,
-}
+use crate::rendered::Rendered;
 
 /// Renders a bundle of plain manifests. `read` returns the content of a file.
 pub fn render(input: &RenderInput, read: impl Fn(&str) -> Option<Arc<[u8]>>) -> Result<Rendered, Vec<Defect>> {
     let mut defects = Vec::new();
-    let placed = placed(input, read, &mut defects);
-    finish(input, placed, defects, Vec::new())
+    let documents = placed(input, read, &mut defects);
+    finish(input, documents, defects, Vec::new())
 }
 
 /// The last step of every engine: maps hooks, validates and normalizes the manifests, and builds the variant.
 pub(crate) fn finish(
     input: &RenderInput,
-    placed: Vec<Placed>,
+    documents: Vec<Placed>,
     mut defects: Vec<Defect>,
     earlier_notes: Vec<Defect>,
 ) -> Result<Rendered, Vec<Defect>> {
-    let hooks::Mapped { placed, mut notes } = hooks::map(placed, &mut defects);
+    let hooks::Mapped { placed: documents, mut notes } = hooks::map(documents, &mut defects);
     notes.extend(earlier_notes);
     shorten(&mut notes);
-    let placed = within_limits(input, placed, &mut defects);
-    let scopes = Scopes::of(&placed);
+    let documents = within_limits(input, documents, &mut defects);
+    let scopes = Scopes::of(&documents);
     let (mut objects, mut metas) = (Vec::new(), Vec::new());
     let mut seen = BTreeMap::new();
-    for document in &placed {
+    for document in &documents {
         let Ok(Identity { kind, .. }) = identity(&document.node.to_json()) else {
             continue;
         };
@@ -77,27 +66,21 @@ pub(crate) fn finish(
     Ok(Rendered { variant, objects, meta, notes, generated: Default::default() })
 }
 
-/// Truncates the defects and marks them as holding the input's bundle.
-pub(crate) fn held(input: &RenderInput, mut defects: Vec<Defect>) -> Vec<Defect> {
-    shorten(&mut defects);
-    defects.into_iter().map(|defect| defect.shown().holding(&input.bundle)).collect()
-}
-
 /// Parses the bundle's files in order, within the size limits.
 pub(crate) fn placed(
     input: &RenderInput,
     read: impl Fn(&str) -> Option<Arc<[u8]>>,
     defects: &mut Vec<Defect>,
 ) -> Vec<Placed> {
-    let mut placed = Vec::new();
+    let mut documents = Vec::new();
     for (path, bytes) in input::within_limits(input, read, defects) {
         match document::read(path, &bytes) {
-            Ok(found) => placed.extend(found),
+            Ok(found) => documents.extend(found),
             Err(_) if is_fleet_config(path, &bytes) => {}
             Err(found) => defects.extend(found),
         }
     }
-    placed
+    documents
 }
 
 /// Whether a file is Rancher Fleet's configuration. A manifest that has this name is still a manifest.
@@ -110,28 +93,13 @@ pub(crate) fn is_fleet_config(path: &str, bytes: &[u8]) -> bool {
         && yaml::read(bytes).is_ok_and(|documents| documents.iter().all(|document| is_config(&document.root)))
 }
 
-fn within_limits(input: &RenderInput, placed: Vec<Placed>, defects: &mut Vec<Defect>) -> Vec<Placed> {
-    let (found, max) = (placed.len(), limits::VARIANT_OBJECTS_MAX);
+fn within_limits(input: &RenderInput, documents: Vec<Placed>, defects: &mut Vec<Defect>) -> Vec<Placed> {
+    let (found, max) = (documents.len(), limits::VARIANT_OBJECTS_MAX);
     if found <= max {
-        return placed;
+        return documents;
     }
     defects.push(at_file(&input.path, format!("the bundle has {found} objects, and the limit is {max}; split it")));
     Vec::new()
-}
-
-pub(crate) fn too_many_bytes() -> String {
-    format!("the bundle's files exceed {} bytes in total; split the bundle", limits::BUNDLE_BYTES_MAX)
-}
-
-/// Truncates the list to the limit per bundle, and notes how many were dropped.
-fn shorten(defects: &mut Vec<Defect>) {
-    let more = defects.len().saturating_sub(limits::DEFECTS_PER_BUNDLE_MAX);
-    defects.truncate(limits::DEFECTS_PER_BUNDLE_MAX);
-    if more > 0
-        && let Some(last) = defects.last_mut()
-    {
-        last.message.push_str(&format!(" (and {more} more in this bundle)"));
-    }
 }
 
 fn cannot_bind(document: &Placed, error: &MetaError) -> Defect {
@@ -142,14 +110,6 @@ fn cannot_bind(document: &Placed, error: &MetaError) -> Defect {
     let steps: Vec<String> =
         pointer.split('/').skip(1).map(|step| step.replace("~1", "/").replace("~0", "~")).collect();
     document.defect(steps.iter().map(String::as_str), error.to_string())
-}
-
-pub(crate) fn too_large() -> String {
-    format!("the file is larger than {} bytes; exclude it, or split it", limits::FILE_BYTES_MAX)
-}
-
-pub(crate) fn at_file(file: &str, message: impl Into<String>) -> Defect {
-    Defect { file: file.to_owned(), line: 0, message: message.into(), bundle: None, note: false }
 }
 
 fn note_duplicate(
@@ -173,8 +133,8 @@ fn note_duplicate(
 struct Scopes(BTreeMap<GroupKind, Scope>);
 
 impl Scopes {
-    fn of(placed: &[Placed]) -> Self {
-        let crds = placed.iter().filter_map(|document| {
+    fn of(documents: &[Placed]) -> Self {
+        let crds = documents.iter().filter_map(|document| {
             let text = |path: &[&str]| document.node.at(path.iter().copied()).and_then(Node::text);
             if text(&["kind"]) != Some("CustomResourceDefinition") {
                 return None;
@@ -224,7 +184,7 @@ fn clean(mut manifest: Json, kind: &GroupKind, namespace: Option<&str>, scopes: 
         let entries = metadata.get_mut(field).and_then(Json::as_object_mut).into_iter().flatten();
         entries.filter(|(_, value)| value.is_null()).for_each(|(_, value)| *value = "".into());
     }
-    let missing = metadata.get("namespace").is_none_or(|document| document == "");
+    let missing = metadata.get("namespace").is_none_or(|namespace| namespace == "");
     match scopes.scope(kind) {
         Some(Scope::Cluster) => {
             metadata.remove("namespace");

@@ -6,4 +6,5 @@ pub(crate) mod input;
 pub(crate) mod kustomize;
 pub mod manifests;
 pub(crate) mod patches;
+mod pipeline;
 pub(crate) mod providers;

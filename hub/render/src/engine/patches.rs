@@ -9,28 +9,27 @@ use proto_model::Identity;
 use proto_model::object::identity;
 use serde_json::{Value as Json, json};
 
-use crate::engine::manifests::at_file;
-use crate::error::Unrendered;
+use crate::engine::pipeline::{failed, printed};
+use crate::error::{Unrendered, at_file};
 use crate::exec::{Failure, Runs, Tool};
 use crate::manifest::document::Placed;
 use crate::manifest::output;
-use crate::redact::discreet;
-use crate::render::{failed, printed};
+use crate::redact::{discreet, one_line};
 
 const OBJECTS: &str = "objects.yaml";
 
 /// Applies an input's patches. An error names the patch but never quotes it, because it may patch a Secret.
-pub(crate) fn apply(runner: Runs<'_>, input: &RenderInput, placed: Vec<Placed>) -> Result<Vec<Placed>, Unrendered> {
+pub(crate) fn apply(runner: Runs<'_>, input: &RenderInput, manifests: Vec<Placed>) -> Result<Vec<Placed>, Unrendered> {
     let file = &input.path;
     runner.programs.require(Tool::Kustomize, file)?;
-    let objects = printed(&placed);
+    let objects = printed(&manifests);
     let out = match patched(runner, input, &input.patches, &objects) {
         Ok(out) => out,
         Err(Failure::Complaint(text)) => return Err(vec![defect(runner, input, &objects, &text)].into()),
         Err(failure) => return Err(failed(Tool::Kustomize, file, &failure)),
     };
     let mut files: BTreeMap<Identity, (String, u32)> = BTreeMap::new();
-    for object in placed {
+    for object in manifests {
         if let Ok(identity) = identity(&object.node.to_json()) {
             files.insert(identity, (object.file, object.line));
         }
@@ -95,5 +94,5 @@ fn reason(text: &str) -> String {
     if text.contains("unable to parse SM or JSON patch") {
         return "it is neither a strategic merge patch nor a JSON patch; check its YAML syntax".into();
     }
-    output::shown(discreet(text).trim_start_matches("Error: "))
+    one_line(discreet(text).trim_start_matches("Error: "))
 }

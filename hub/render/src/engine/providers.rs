@@ -1,32 +1,20 @@
 //! Finds the custom APIs that the bundles in a chart's `dependsOn` define, by rendering those bundles.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeSet;
 
 use hub_core::desired::RenderInput;
 use proto_model::{Digest, limits};
 
 use crate::engine::helm::capabilities::defined_by;
 use crate::engine::input::Read;
-use crate::engine::manifests::at_file;
-use crate::error::Unrendered;
+use crate::error::{Unrendered, at_file};
 use crate::exec::Runs;
-
-/// Caches the APIs that renderings define, because many charts depend on the same few bundles.
-#[derive(Debug, Default)]
-pub(crate) struct Cache(Mutex<BTreeMap<Digest, BTreeSet<String>>>);
-
-impl Cache {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Digest, BTreeSet<String>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// The APIs that an input's providers define. Fails if a provider does not render, because continuing without its APIs
 /// could delete objects from clusters.
 pub(crate) fn apis(runner: Runs<'_>, input: &RenderInput, read: Read<'_>) -> Result<BTreeSet<String>, Unrendered> {
-    let (mut all, mut key, cache) = (BTreeSet::new(), Digest::default(), &runner.programs.provided);
-    for (at, provider) in input.providers.iter().enumerate() {
+    let (mut all, mut key, cache) = (BTreeSet::new(), Digest::default(), &runner.programs.crd_apis);
+    for (index, provider) in input.providers.iter().enumerate() {
         let failed = |is_transient| {
             let message = format!(
                 "the chart checks for custom APIs, and its dependency {} does not render; fix that bundle first",
@@ -43,7 +31,7 @@ pub(crate) fn apis(runner: Runs<'_>, input: &RenderInput, read: Read<'_>) -> Res
             all.extend(known.iter().cloned());
             continue;
         }
-        let own = RenderInput { providers: input.providers[..at].to_vec(), ..own.clone() };
+        let own = RenderInput { providers: input.providers[..index].to_vec(), ..own.clone() };
         let rendered = runner.programs.render(&own, read, runner.is_wanted).map_err(|error| failed(error.passes))?;
         let defined: BTreeSet<String> =
             rendered.objects.iter().flat_map(|object| defined_by(&object.manifest())).collect();

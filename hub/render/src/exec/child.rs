@@ -68,9 +68,9 @@ pub fn child_main() -> Option<ExitCode> {
     }
     let request = args.next().and_then(|text| serde_json::from_str(text.to_str()?).ok());
     let Some(request) = request else { return Some(ExitCode::FAILURE) };
-    let Err(why) = become_program(&request);
+    let Err(reason) = become_program(&request);
     // The parent may already have exited.
-    let _ = writeln!(std::io::stderr(), "{why}");
+    let _ = writeln!(std::io::stderr(), "{reason}");
     Some(ExitCode::FAILURE)
 }
 

@@ -14,12 +14,14 @@ mod spawn;
 mod version;
 mod work_dir;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
-use proto_model::limits;
+use parking_lot::Mutex;
+use proto_model::{Digest, limits};
 
 pub use child::{CHILD_ARG, child_main};
 pub(crate) use run::Failure;
@@ -74,7 +76,8 @@ pub struct Programs {
     helm: Mutex<Option<Found>>,
     kustomize: Mutex<Option<Found>>,
     enforced: OnceLock<Enforced>,
-    pub(crate) provided: crate::engine::providers::Cache,
+    /// Caches the APIs that the CRDs of a rendering define, because many charts depend on the same few bundles.
+    pub(crate) crd_apis: Mutex<BTreeMap<Digest, BTreeSet<String>>>,
 }
 
 #[derive(Clone, Debug)]
@@ -183,18 +186,18 @@ impl Programs {
         let scratch = self.scratch().map_err(Failure::Start)?;
         Work::new(&scratch.folder, WORK_PREFIX).map_err(|error| {
             // The scratch folder may have been removed. The next call recreates it.
-            *lock(&self.scratch) = None;
+            *self.scratch.lock() = None;
             Failure::Start(format!("cannot create a work directory in {}: {error}", scratch.folder.display()))
         })
     }
 
     fn scratch(&self) -> Result<Arc<Scratch>, String> {
-        let mut slot = lock(&self.scratch);
+        let mut slot = self.scratch.lock();
         if let Some(scratch) = &*slot {
             return Ok(Arc::clone(scratch));
         }
-        let made = Arc::new(Scratch::make(self.options.scratch.as_deref())?);
-        Ok(Arc::clone(slot.insert(made)))
+        let created = Arc::new(Scratch::make(self.options.scratch.as_deref())?);
+        Ok(Arc::clone(slot.insert(created)))
     }
 
     /// Runs a program with network access and an optional secret on stdin, and returns its stdout.
@@ -263,7 +266,7 @@ impl Programs {
         let path = find(tool, configured.as_deref())?;
         let stamp = Stamp::of(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         // Holding the lock makes other threads wait for the version instead of querying it too.
-        let mut slot = lock(slot);
+        let mut slot = slot.lock();
         let known = slot.take().filter(|found| found.path == path && found.stamp == stamp);
         let found = match known {
             Some(found) => found,
@@ -277,12 +280,12 @@ impl Programs {
     /// not be cached.
     fn ask(&self, tool: Tool, path: &Path) -> Result<Result<String, String>, String> {
         let args = version::question(tool).iter().map(|arg| (*arg).to_owned()).collect();
-        let with_path = |why: String| format!("{} {why}", path.display());
+        let with_path = |reason: String| format!("{} {reason}", path.display());
         match self.work().and_then(|work_dir| self.run_file(Some(path), &work_dir, args)) {
             Ok(stdout) => Ok(version::check(tool, &String::from_utf8_lossy(&stdout)).map_err(with_path)),
             Err(failure) => {
-                let why = with_path(format!("failed to report its version: {failure}"));
-                if failure.passes() { Err(why) } else { Ok(Err(why)) }
+                let reason = with_path(format!("failed to report its version: {failure}"));
+                if failure.passes() { Err(reason) } else { Ok(Err(reason)) }
             }
         }
     }
@@ -293,10 +296,6 @@ impl Stamp {
         let found = std::fs::metadata(path)?;
         Ok(Self { inode: found.ino(), bytes: found.len(), modified: (found.mtime(), found.mtime_nsec()) })
     }
-}
-
-fn lock<T>(slot: &Mutex<T>) -> MutexGuard<'_, T> {
-    slot.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The canonical path of a program. The sandbox needs it without symbolic links.

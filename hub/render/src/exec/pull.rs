@@ -17,6 +17,7 @@ use super::child::Online;
 use super::run::{Failure, Secret};
 use super::work_dir::Work;
 use super::{Programs, Tool};
+use crate::redact::one_line;
 
 /// DNS configuration and CA certificates. Missing paths are skipped.
 const NETWORK_FILES: [&str; 8] = [
@@ -42,21 +43,21 @@ const DOCKER: (&str, &str) = ("registry-1.docker.io", "https://index.docker.io/v
 impl Programs {
     /// Downloads a chart's archive. Blocks while Helm runs.
     pub fn pull(&self, origin: &Origin, access: Option<&Access>) -> Result<Vec<u8>, String> {
-        let why = match self.pulled(origin, access) {
+        let reason = match self.pulled(origin, access) {
             Ok(archive) => return Ok(archive),
-            Err(Failure::Start(why) | Failure::Complaint(why)) => why,
+            Err(Failure::Start(reason) | Failure::Complaint(reason)) => reason,
             Err(other) => format!("helm {other}"),
         };
-        let why = first_line(&why);
-        let next_step = if is_refusal(&why) {
+        let reason = first_line(&reason);
+        let next_step = if is_refusal(&reason) {
             advice(origin, access)
-        } else if why.contains("x509: ") {
+        } else if reason.contains("x509: ") {
             distrust(origin, access)
         } else {
             String::new()
         };
         // Redact before truncating, or part of a secret could survive.
-        Err(crate::manifest::output::shown(&without_secret(why, access)) + &next_step)
+        Err(one_line(&without_secret(reason, access)) + &next_step)
     }
 
     fn pulled(&self, origin: &Origin, access: Option<&Access>) -> Result<Vec<u8>, Failure> {
@@ -145,11 +146,11 @@ fn registration(repo: &str, access: &Access, tls_args: &[String]) -> Result<(Vec
         }
         Some(Login::Bearer(_)) => {
             let Access { name, place, .. } = access;
-            let why = format!(
+            let reason = format!(
                 "credentials {name} ({place}) have a bearerToken, which Helm supports only for OCI \
                      registries; provide username and password, or a token"
             );
-            Err(Failure::Complaint(why))
+            Err(Failure::Complaint(reason))
         }
     }
 }
@@ -181,12 +182,12 @@ fn first_line(text: &str) -> String {
 }
 
 /// Whether the error means missing or rejected credentials.
-fn is_refusal(why: &str) -> bool {
+fn is_refusal(reason: &str) -> bool {
     const WORDS: [&str; 5] = ["401", "403", "unauthorized", "forbidden", "denied"];
-    let why = why.to_lowercase();
+    let reason = reason.to_lowercase();
     // Match whole words, because ports and digests can contain these numbers.
-    let mut words = why.split(|character: char| !character.is_ascii_alphanumeric());
-    words.any(|word| WORDS.contains(&word)) || why.contains("credential not found")
+    let mut words = reason.split(|character: char| !character.is_ascii_alphanumeric());
+    words.any(|word| WORDS.contains(&word)) || reason.contains("credential not found")
 }
 
 fn advice(origin: &Origin, access: Option<&Access>) -> String {

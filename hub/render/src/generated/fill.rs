@@ -11,9 +11,10 @@ use proto_model::generated::{GENERATED, KEEP_DATA};
 use proto_model::{Digest, Object, object};
 use serde_json::{Value as Json, json};
 
-use super::{CERTIFICATE, CERTIFICATE_REVISION, CHECKSUM, NUMBER_DIGITS, Text, VALUE, Values, child_pointer};
-use crate::engine::manifests::{Rendered, at_file, held};
-use crate::error::Unrendered;
+use super::{CERTIFICATE, CHECKSUM, NUMBER_DIGITS, Text, VALUE, child_pointer};
+use crate::error::{Unrendered, at_file, held};
+use crate::manifest::validate::CERTIFICATE_REVISION;
+use crate::rendered::{GeneratedValues, Rendered};
 
 /// In the annotation: the key of a value, the pointer of its field, and its byte range in the field's decoded text.
 type Location = (String, String, usize, usize);
@@ -40,17 +41,18 @@ pub fn instantiate(
     input: &RenderInput,
     template: &[Object],
     previous: &[Object],
-    generate: impl FnOnce() -> Result<Values, Unrendered>,
+    generate: impl FnOnce() -> Result<GeneratedValues, Unrendered>,
 ) -> Result<Rendered, Unrendered> {
     let defect = |message: String| Unrendered::from(held(input, vec![at_file(&input.path, message)]));
     let manifests = template.iter().map(Object::manifest).enumerate();
     let marked = manifests.filter(|(_, manifest)| object::annotation(manifest, GENERATED).is_some());
-    let mut marked: Vec<(usize, Vec<Field>, Json)> = marked.map(|(at, entry)| (at, fields(&entry), entry)).collect();
+    let mut marked: Vec<(usize, Vec<Field>, Json)> =
+        marked.map(|(index, entry)| (index, fields(&entry), entry)).collect();
 
     let holes: Vec<&Hole> = marked.iter().flat_map(|(_, fields, _)| fields).flat_map(|field| &field.holes).collect();
     let mut values = kept_values(&holes, previous);
     if holes.iter().any(|hole| !values.contains_key(&hole.number)) {
-        let Values(fresh) = generate()?;
+        let GeneratedValues(fresh) = generate()?;
         for hole in holes {
             let message =
                 "the chart generates a different number of values each time; set them explicitly in its values";
@@ -64,15 +66,16 @@ pub fn instantiate(
     // Short enough for a label.
     let checksum = Digest::of_json(&data.flatten().collect()).to_string()[..40].to_owned();
     let mut objects = template.to_vec();
-    for (at, fields, mut manifest) in marked {
+    for (index, fields, mut manifest) in marked {
         for field in fields.iter().filter(|field| field.text.plain == CHECKSUM) {
             set(&mut manifest, &field.pointer, checksum.clone());
         }
-        objects[at] = Object::new(&manifest).map_err(|bad| defect(format!("an object with generated values {bad}")))?;
+        objects[index] =
+            Object::new(&manifest).map_err(|bad| defect(format!("an object with generated values {bad}")))?;
     }
     let meta = VariantMeta::of(&input.settings, &objects).map_err(|error| defect(error.to_string()))?;
     let variant = meta.variant(&input.settings, Vec::new());
-    Ok(Rendered { variant, objects, meta, notes: Vec::new(), generated: Values::default() })
+    Ok(Rendered { variant, objects, meta, notes: Vec::new(), generated: GeneratedValues::default() })
 }
 
 /// The values that earlier variants have, by number. Certificates sign each other, so they are kept only if all of them are there.
@@ -134,9 +137,9 @@ fn fields(manifest: &Json) -> Vec<Field> {
                 let name = if key == "stringData" { "data" } else { key };
                 (child_pointer(&pointer, key), child_pointer(&place, name), value)
             })),
-            Json::Array(items) => pending.extend(items.iter().enumerate().map(|(at, item)| {
+            Json::Array(items) => pending.extend(items.iter().enumerate().map(|(index, item)| {
                 let name = item["name"].as_str().filter(|name| !name.contains(VALUE));
-                (format!("{pointer}/{at}"), child_pointer(&place, name.unwrap_or(&at.to_string())), item)
+                (format!("{pointer}/{index}"), child_pointer(&place, name.unwrap_or(&index.to_string())), item)
             })),
             Json::String(stored) => {
                 let text = Text::read(kind(manifest), &pointer, stored);

@@ -7,9 +7,10 @@ use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::hook::Hook;
 use serde_json::Value as Json;
 
-use super::{CERTIFICATE, CHECKSUM, NUMBER_DIGITS, Text, VALUE, Values, child_pointer};
+use super::{CERTIFICATE, CHECKSUM, NUMBER_DIGITS, Text, VALUE, child_pointer};
 use crate::manifest::document::Placed;
 use crate::manifest::hooks;
+use crate::rendered::GeneratedValues;
 
 /// A shorter value could occur in other text by chance.
 const SEARCHED_BYTES_MIN: usize = 8;
@@ -25,7 +26,11 @@ struct Difference {
 
 /// Turns `first` into the template, appends its generated values to `values`, and returns a note for each object that
 /// has any. Fails if the renderings differ in something other than text, such as a name or the number of objects.
-pub(crate) fn mask(first: &mut [Placed], second: &[Placed], values: &mut Values) -> Result<Vec<Defect>, Defect> {
+pub(crate) fn mask(
+    first: &mut [Placed],
+    second: &[Placed],
+    values: &mut GeneratedValues,
+) -> Result<Vec<Defect>, Defect> {
     let differences = compare(first, second)?;
     let mut found = Found(values.0.drain(..).map(|value| (value, String::new())).collect());
     let mut notes = std::collections::BTreeMap::new();
@@ -100,7 +105,10 @@ fn differing(pointer: String, first: &Json, second: &Json, found: &mut Vec<Strin
             a.iter().zip(b.values()).for_each(|((key, a), b)| differing(child_pointer(&pointer, key), a, b, found));
         }
         (Json::Array(a), Json::Array(b)) if a.len() == b.len() => {
-            a.iter().zip(b).enumerate().for_each(|(at, (a, b))| differing(format!("{pointer}/{at}"), a, b, found));
+            a.iter()
+                .zip(b)
+                .enumerate()
+                .for_each(|(index, (a, b))| differing(format!("{pointer}/{index}"), a, b, found));
         }
         _ => found.push(pointer),
     }
@@ -186,8 +194,9 @@ fn tokens<'a>(mut text: &'a str, known: &[&str]) -> Vec<&'a str> {
     let mut tokens = Vec::new();
     while let Some(first) = text.chars().next() {
         let length = known_at(text).or_else(|| pem_at(text)).unwrap_or_else(|| {
-            let ends = |(at, character): &(usize, char)| !is_word(*character) || known_at(&text[*at..]).is_some();
-            text.char_indices().find(ends).map_or(text.len(), |(at, _)| at).max(first.len_utf8())
+            let ends =
+                |(offset, character): &(usize, char)| !is_word(*character) || known_at(&text[*offset..]).is_some();
+            text.char_indices().find(ends).map_or(text.len(), |(offset, _)| offset).max(first.len_utf8())
         });
         let (token, rest) = text.split_at(length);
         tokens.push(token);

@@ -24,19 +24,6 @@ const CERTIFICATE: &str = "drover-certificate-";
 const CHECKSUM: &str = "drover-checksum";
 const NUMBER_DIGITS: usize = 4;
 
-/// Changing this annotation on an object replaces the bundle's generated certificates.
-pub(crate) const CERTIFICATE_REVISION: &str = "drover.dev/certificate-revision";
-
-/// The values of one run of Helm, by the number of their placeholder.
-#[derive(Clone, Default)]
-pub struct Values(Vec<String>);
-
-impl std::fmt::Debug for Values {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} generated values", self.0.len())
-    }
-}
-
 /// The text of a string field. Base64 is decoded, so that a password is recognised wherever it appears.
 struct Text {
     plain: String,

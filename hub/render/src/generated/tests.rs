@@ -8,16 +8,18 @@ use serde_json::{Value as Json, json};
 
 use super::*;
 use crate::manifest::document::{self, Placed};
+use crate::manifest::validate::CERTIFICATE_REVISION;
+use crate::rendered::GeneratedValues;
 
 fn placed(manifests: &[Json]) -> Vec<Placed> {
-    manifests.iter().flat_map(|one| document::read("chart.yaml", one.to_string().as_bytes()).unwrap()).collect()
+    manifests.iter().flat_map(|item| document::read("chart.yaml", item.to_string().as_bytes()).unwrap()).collect()
 }
 
-fn template(chart: impl Fn(&str) -> Vec<Json>, random: &str) -> (Vec<Object>, Values) {
+fn template(chart: impl Fn(&str) -> Vec<Json>, random: &str) -> (Vec<Object>, GeneratedValues) {
     let mut first = placed(&chart(random));
-    let mut values = Values::default();
+    let mut values = GeneratedValues::default();
     mask(&mut first, &placed(&chart("ZZotherZZ")), &mut values).unwrap();
-    (first.iter().map(|one| Object::new(&one.node.to_json()).unwrap()).collect(), values)
+    (first.iter().map(|item| Object::new(&item.node.to_json()).unwrap()).collect(), values)
 }
 
 /// The filled objects, and whether Helm had to run for them.
@@ -105,12 +107,12 @@ fn rejects_random_name_except_on_hooks() {
     };
     let (plain, hook) = (json!({}), json!({"helm.sh/hook": "pre-install"}));
     assert!(
-        mask(&mut named("db-abc", &plain), &named("db-xyz", &plain), &mut Values::default())
+        mask(&mut named("db-abc", &plain), &named("db-xyz", &plain), &mut GeneratedValues::default())
             .unwrap_err()
             .message
             .contains("/metadata/name")
     );
     let mut first = named("db-abc", &hook);
-    mask(&mut first, &named("db-xyz", &hook), &mut Values::default()).unwrap();
+    mask(&mut first, &named("db-xyz", &hook), &mut GeneratedValues::default()).unwrap();
     assert_eq!(first[0].words(), "Pod db-run");
 }

@@ -117,8 +117,8 @@ fn flatten(mut manifest: Placed, manifests: &mut Vec<Placed>, defects: &mut Vec<
     }
     match identity(&manifest.node.to_json()) {
         Ok(_) => manifests.push(manifest),
-        Err(bad) => {
-            let message = format!("{} {bad}", manifest.words());
+        Err(error) => {
+            let message = format!("{} {error}", manifest.words());
             defects.push(manifest.defect(["metadata"], message));
         }
     }

@@ -57,9 +57,9 @@ enum Fate {
 }
 
 /// Translates the hooks of a rendering into Drover's annotations.
-pub(crate) fn map(placed: Vec<Placed>, defects: &mut Vec<Defect>) -> Mapped {
+pub(crate) fn map(manifests: Vec<Placed>, defects: &mut Vec<Defect>) -> Mapped {
     let (mut kept, mut on_delete, mut notes) = (Vec::new(), Vec::new(), Vec::new());
-    for object in placed {
+    for object in manifests {
         let mapping = fate(&object.node);
         match mapping {
             Fate::OnDelete => on_delete.push(object),
@@ -68,12 +68,12 @@ pub(crate) fn map(placed: Vec<Placed>, defects: &mut Vec<Defect>) -> Mapped {
                 note_unknown_policy(&object, &mut notes);
                 kept.push((object, Some((phase, order, policy))));
             }
-            Fate::LeftOut(why) => {
-                let message = format!("{} is left out: {why}", object.words());
+            Fate::LeftOut(reason) => {
+                let message = format!("{} is left out: {reason}", object.words());
                 notes.push(object.defect(["metadata", "annotations"], message).as_note());
             }
-            Fate::Wrong(annotation, why) => {
-                let message = format!("{}: annotation {annotation} {why}", object.words());
+            Fate::Wrong(annotation, reason) => {
+                let message = format!("{}: annotation {annotation} {reason}", object.words());
                 defects.push(object.defect(["metadata", "annotations", annotation], message));
             }
         }
@@ -83,7 +83,7 @@ pub(crate) fn map(placed: Vec<Placed>, defects: &mut Vec<Defect>) -> Mapped {
         let all: Json = kept.iter().map(|(object, _)| counted(object)).collect();
         Digest::of_json(&all).short()
     });
-    let placed = kept.into_iter().map(|(mut object, hook)| {
+    let manifests = kept.into_iter().map(|(mut object, hook)| {
         if let (Some((phase, order, policy)), Some(content)) = (hook, &content) {
             carry_out(&mut object.node, phase, order, content);
             if !policy.is_empty() {
@@ -92,19 +92,19 @@ pub(crate) fn map(placed: Vec<Placed>, defects: &mut Vec<Defect>) -> Mapped {
         }
         object
     });
-    let mut placed: Vec<Placed> = placed.collect();
+    let mut manifests: Vec<Placed> = manifests.collect();
     for hook in on_delete {
         let is_shared = identity(&hook.node.to_json()).is_ok_and(|identity| identity.kind.is_shared());
-        if is_shared || placed.iter().any(|other| other.words() == hook.words()) {
-            let why =
+        if is_shared || manifests.iter().any(|other| other.words() == hook.words()) {
+            let reason =
                 if is_shared { "namespaces and CRDs cannot be hooks" } else { "another object has the same name" };
-            let message = format!("delete hook {} is left out: {why}", hook.words());
+            let message = format!("delete hook {} is left out: {reason}", hook.words());
             notes.push(hook.defect(["metadata", "name"], message).as_note());
         } else {
-            placed.push(hook);
+            manifests.push(hook);
         }
     }
-    Mapped { placed, notes }
+    Mapped { placed: manifests, notes }
 }
 
 /// Whether an object is never applied, like a chart's test.
@@ -113,8 +113,8 @@ pub(crate) fn is_left_out(node: &Node) -> bool {
 }
 
 /// An object's contribution to the digest that reruns hooks. A create-only object contributes only its identity.
-fn counted(one: &Placed) -> Json {
-    let object = one.node.to_json();
+fn counted(item: &Placed) -> Json {
+    let object = item.node.to_json();
     match identity(&object) {
         Ok(identity) if Wishes::read(&object).is_ok_and(|policy| policy.create_only) => identity.to_string().into(),
         _ => object,
@@ -174,7 +174,7 @@ fn goes(node: &Node) -> Result<String, Fate> {
     for (annotation, known) in values {
         let value = text(node, annotation).unwrap_or_default();
         for entry in value.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
-            let Some(at) = known.iter().position(|object| *object == entry) else {
+            let Some(index) = known.iter().position(|object| *object == entry) else {
                 if annotation == HELM_DELETE {
                     continue;
                 }
@@ -183,7 +183,7 @@ fn goes(node: &Node) -> Result<String, Fate> {
                     format!("has unknown value {entry:?}; expected one of {}", known.join(", ")),
                 ));
             };
-            policy[at] = true;
+            policy[index] = true;
         }
     }
     let [_, succeeded, failed] = policy;

@@ -131,11 +131,11 @@ fn without_repeats(env: Vec<Node>, repeated: &mut Vec<String>) -> Vec<Node> {
                 *is_read = true;
             }
         }
-        if let Some(&(at, is_read)) = seen.get(&name) {
+        if let Some(&(index, is_read)) = seen.get(&name) {
             repeated.push(name.clone());
             if !is_read {
-                kept[at] = None;
-            } else if !value.contains("$(") && kept[at].as_ref().map(Node::to_json) == Some(entry.to_json()) {
+                kept[index] = None;
+            } else if !value.contains("$(") && kept[index].as_ref().map(Node::to_json) == Some(entry.to_json()) {
                 continue;
             }
         }

@@ -3,7 +3,7 @@
 use hub_core::source::catalog::Defect;
 use hub_core::source::yaml::{self, Data, Node};
 
-use crate::engine::manifests::at_file;
+use crate::error::at_file;
 use crate::manifest::document::{self, Placed};
 use crate::manifest::list_keys;
 
@@ -20,34 +20,35 @@ pub(crate) fn read_chart(
 ) -> Result<Vec<Placed>, Vec<Defect>> {
     let parsed =
         yaml::read_lenient(output).map_err(|error| vec![Defect { line: error.line, ..at_file("", error.message) }]);
-    let placed = parsed.and_then(|(documents, repeated)| {
-        let mut placed = document::place("", documents)?;
+    let manifests = parsed.and_then(|(documents, repeated)| {
+        let mut manifests = document::place("", documents)?;
         let mut note = |object: &Placed, field: String| {
             let message = format!("{}: the chart sets {field} more than once; the last value is used", object.words());
             notes.push(at_file(&file_of(object.line), message).as_note());
         };
         for key in repeated.iter().take(proto_model::limits::DEFECTS_PER_BUNDLE_MAX) {
-            if let Some(object) = placed.iter().rfind(|object| object.line <= key.line)
+            if let Some(object) = manifests.iter().rfind(|object| object.line <= key.line)
                 && let Some(path) = path_to(&object.node, key)
             {
                 note(object, path);
             }
         }
-        for object in &mut placed {
+        for object in &mut manifests {
             for name in list_keys::dedup_env(&mut object.node) {
                 note(object, format!("environment variable {name}"));
             }
         }
-        Ok(placed)
+        Ok(manifests)
     });
-    locate("helm", placed, file_of)
+    locate("helm", manifests, file_of)
 }
 
 fn path_to(node: &Node, target: &yaml::Key) -> Option<String> {
     match &node.data {
-        Data::List(items) => {
-            items.iter().enumerate().find_map(|(at, item)| path_to(item, target).map(|rest| format!("/{at}{rest}")))
-        }
+        Data::List(items) => items
+            .iter()
+            .enumerate()
+            .find_map(|(index, item)| path_to(item, target).map(|rest| format!("/{index}{rest}"))),
         Data::Map(entries) => entries.iter().find_map(|(key, value)| {
             let rest = if key == target { String::new() } else { path_to(value, target)? };
             Some(format!("/{}{rest}", key.text))
@@ -64,7 +65,7 @@ fn locate(
 ) -> Result<Vec<Placed>, Vec<Defect>> {
     let renamed = |line: u32| (file_of(line), 0);
     match read {
-        Ok(placed) => Ok(placed
+        Ok(manifests) => Ok(manifests
             .into_iter()
             .map(|object| {
                 let (file, line) = renamed(object.line);
@@ -102,12 +103,6 @@ fn without_lines(node: Node) -> Node {
     Node { line: 0, data }
 }
 
-/// Formats a program's error as one truncated line without control characters.
-pub(crate) fn shown(text: &str) -> String {
-    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    hub_core::source::catalog::shown(&text, proto_model::limits::RENDER_COMPLAINT_SHOWN_BYTES_MAX)
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests {
@@ -115,21 +110,12 @@ mod tests {
 
     #[test]
     fn maps_output_lines_to_files() {
-        let placed =
+        let manifests =
             read("helm", b"---\na: b\nkind: X\napiVersion: v1\nmetadata: {name: x}\n", |line| format!("f{line}"))
                 .unwrap();
-        assert_eq!((placed[0].file.as_str(), placed[0].line), ("f2", 0));
-        assert_eq!(placed[0].defect(["metadata"], "").line, 0);
+        assert_eq!((manifests[0].file.as_str(), manifests[0].line), ("f2", 0));
+        assert_eq!(manifests[0].defect(["metadata"], "").line, 0);
         let defects = read("helm", b"---\na: [\n", |_| "f".into()).unwrap_err();
         assert!(defects[0].message.starts_with("invalid output from helm: "), "{defects:?}");
-    }
-
-    #[test]
-    fn truncation_keeps_both_ends() {
-        let text = format!("begin {} end", "x\u{1b} ".repeat(10_000));
-        let shown = shown(&text);
-        assert!(
-            shown.starts_with("begin") && shown.ends_with("end") && shown.len() < 1_000 && !shown.contains('\u{1b}')
-        );
     }
 }

@@ -10,11 +10,12 @@ use proto_model::bind::{BIND_ANNOTATION, STAMP_ANNOTATION};
 use proto_model::generated::{GENERATED, TEMPLATE};
 use proto_model::{GroupKind, Wishes};
 
-use crate::generated::CERTIFICATE_REVISION;
 use crate::manifest::document::Placed;
 use crate::manifest::hooks::{HOOK, ORDER, SYNC_WAVE};
 use crate::manifest::list_keys;
 
+/// Changing this annotation on an object replaces the bundle's generated certificates.
+pub(crate) const CERTIFICATE_REVISION: &str = "drover.dev/certificate-revision";
 /// Flux annotations that suspend reconciliation of an object.
 const FLUX_RECONCILE: &str = "kustomize.toolkit.fluxcd.io/reconcile";
 const FLUX_APPLY: &str = "kustomize.toolkit.fluxcd.io/ssa";
@@ -116,8 +117,8 @@ fn wishes(manifest: &Placed, kind: &GroupKind, defects: &mut Vec<Defect>) {
     };
     match Wishes::read(&manifest.node.to_json()) {
         // Already reported by `annotation`.
-        Err(bad) if bad.value.contains("${") => {}
-        Err(bad) => defect(bad.annotation, bad.to_string()),
+        Err(error) if error.value.contains("${") => {}
+        Err(error) => defect(error.annotation, error.to_string()),
         Ok(_) => {
             let own = manifest.node.at(["metadata", "annotations", REPLACE]).and_then(Node::text);
             if is_protected(kind) && own.is_some_and(|value| value != "never") {

@@ -10,18 +10,18 @@ use roaring::RoaringBitmap;
 use super::Offline;
 
 impl Offline {
-    pub(super) fn owned_twice(&self, found: &mut BTreeSet<Defect>) {
+    pub(super) fn owned_twice(&self, defects: &mut BTreeSet<Defect>) {
         let mut owners: BTreeMap<Identity, Vec<(&str, RoaringBitmap)>> = BTreeMap::new();
-        for (full, identities, clusters) in self.owned() {
+        for (bundle_name, identities, clusters) in self.owned() {
             for identity in identities.into_iter().filter(|identity| !identity.kind.is_shared()) {
-                owners.entry(identity).or_default().push((full, clusters.clone()));
+                owners.entry(identity).or_default().push((bundle_name, clusters.clone()));
             }
         }
         // One note per pair of bundles, naming the first shared object.
         let mut conflicts: BTreeMap<(&str, &str), (&Identity, usize)> = BTreeMap::new();
         for (identity, all) in &owners {
-            for (at, (first, clusters)) in all.iter().enumerate() {
-                for (other, others) in all.iter().skip(at + 1).filter(|(other, _)| other != first) {
+            for (index, (first, clusters)) in all.iter().enumerate() {
+                for (other, others) in all.iter().skip(index + 1).filter(|(other, _)| other != first) {
                     if !clusters.is_disjoint(others) {
                         conflicts.entry((*first, *other)).or_insert((identity, 0)).1 += 1;
                     }
@@ -36,27 +36,27 @@ impl Offline {
             };
             let message =
                 format!("{objects} also in bundle {first} for the same cluster; only one bundle can own an object");
-            found.insert(item.defect("", &message).as_note());
+            defects.insert(item.defect("", &message).as_note());
         }
     }
 
     /// Each bundle's object identities, with the clusters that get them.
     pub(super) fn owned(&self) -> Vec<(&str, Vec<Identity>, RoaringBitmap)> {
         let mut all = Vec::new();
-        for (full, goal) in &self.goals.bundles {
+        for (bundle_name, goal) in &self.goals.bundles {
             let mut fixed: BTreeMap<_, RoaringBitmap> = BTreeMap::new();
             for (content, clusters) in &goal.pairs {
-                let Some(rendered) = self.rendered(full, &content.variant) else { continue };
+                let Some(rendered) = self.rendered(bundle_name, &content.variant) else { continue };
                 if !rendered.meta.binds_identities() {
                     *fixed.entry(content.variant).or_default() |= clusters;
                 } else if let Ok(identities) = rendered.meta.identities(&content.variables) {
-                    all.push((full.as_str(), identities, clusters.clone()));
+                    all.push((bundle_name.as_str(), identities, clusters.clone()));
                 }
             }
             for (variant, clusters) in fixed {
-                let Some(rendered) = self.rendered(full, &variant) else { continue };
+                let Some(rendered) = self.rendered(bundle_name, &variant) else { continue };
                 let identities = rendered.meta.objects.iter().map(|object| object.identity.clone()).collect();
-                all.push((full.as_str(), identities, clusters));
+                all.push((bundle_name.as_str(), identities, clusters));
             }
         }
         all

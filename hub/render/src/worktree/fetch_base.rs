@@ -11,8 +11,8 @@ use proto_model::limits;
 
 use super::tree::{self, TreeError};
 use crate::engine::input::Files;
-use crate::engine::manifests::too_large;
-use crate::manifest::output::shown;
+use crate::error::too_large;
+use crate::redact::one_line;
 
 /// The files that a base reads, and their commit. `pinned` is fetched instead of the reference in the URL.
 pub(super) fn fetch(base: &RemoteBase, pinned: Option<&str>) -> Result<(Files, Option<String>), String> {
@@ -41,7 +41,9 @@ pub(super) fn read(folder: &Path, paths: Option<BTreeSet<String>>) -> Result<Fil
     let paths = snapshot.files.keys().cloned().collect();
     tree::read(folder, &mut snapshot, paths).map_err(|error| error.to_string())?;
     let files = snapshot.files.into_iter();
-    files.map(|(path, file)| Ok((path.clone(), file.bytes.ok_or_else(|| format!("{path} {}", too_large()))?))).collect()
+    files
+        .map(|(path, file)| Ok((path.clone(), file.bytes.ok_or_else(|| format!("{path}: {}", too_large()))?)))
+        .collect()
 }
 
 fn needed(checkout: &Path, root: &str) -> Result<BTreeSet<String>, TreeError> {
@@ -85,7 +87,7 @@ fn run(command: &mut Command) -> Result<String, String> {
     if !output.status.success() {
         return Err(format!(
             "{}; check the URL and your access to it",
-            shown(&String::from_utf8_lossy(&output.stderr))
+            one_line(&String::from_utf8_lossy(&output.stderr))
         ));
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())

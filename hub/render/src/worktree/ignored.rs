@@ -9,7 +9,8 @@ use hub_core::source::catalog::{API_VERSION, Catalog, Defect};
 use hub_core::source::tree::{Snapshot, is_declaration, is_vendored};
 use proto_model::limits;
 
-use crate::engine::manifests::{at_file, is_fleet_config};
+use crate::engine::manifests::is_fleet_config;
+use crate::error::at_file;
 
 const DOCUMENTATION_AND_SCRIPTS: [&str; 4] = [".md", ".rst", ".adoc", ".sh"];
 

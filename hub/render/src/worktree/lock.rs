@@ -32,7 +32,7 @@ pub fn lock(root: &Path, update: bool, renderer: &Renderer) -> Result<Outcome, S
     let path = root.join(LOCK_FILE);
     let mut snapshot = tree::paths(root).map_err(|error| error.to_string())?;
     let before = match fs::read(&path) {
-        Ok(bytes) => Lock::read(&bytes).map_err(|(line, why)| format!("{}:{line}: {why}", path.display()))?,
+        Ok(bytes) => Lock::read(&bytes).map_err(|(line, reason)| format!("{}:{line}: {reason}", path.display()))?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => Lock::default(),
         Err(error) => return Err(format!("{}: {error}", path.display())),
     };
@@ -82,11 +82,12 @@ impl Locker<'_> {
             if wanted.remotes.bases.len() > limits::REMOTE_BASES_MAX {
                 return Err(format!("the source has more than {} remote bases; split it", limits::REMOTE_BASES_MAX));
             }
-            for (origin, credentials) in wanted.remotes.charts.iter().filter(|(one, _)| so_far.digest(one).is_none()) {
+            for (origin, credentials) in wanted.remotes.charts.iter().filter(|(item, _)| so_far.digest(item).is_none())
+            {
                 self.pin_chart(origin, credentials.as_deref())?;
             }
             for url in wanted.remotes.bases.iter().filter(|url| !so_far.bases.contains_key(*url)) {
-                self.pin_base(url).map_err(|why| format!("base {url} cannot be pinned: {why}"))?;
+                self.pin_base(url).map_err(|reason| format!("base {url} cannot be pinned: {reason}"))?;
             }
             if self.outcome.lock == so_far {
                 return Ok(wanted);
@@ -186,7 +187,7 @@ fn add_declared_charts(catalog: &Catalog, remotes: &mut Remotes) -> Result<(), S
     for item in catalog.bundles.values() {
         let Some(helm) = item.spec.render.as_ref().and_then(|render| render.helm.as_ref()) else { continue };
         let invalid =
-            |(field, why)| format!("{}:{}: {why}", item.file, item.line_of(&format!("spec.render.helm.{field}")));
+            |(field, reason)| format!("{}:{}: {reason}", item.file, item.line_of(&format!("spec.render.helm.{field}")));
         if let Some(origin) = Origin::of(helm).map_err(invalid)? {
             remotes.add_chart(origin, helm.credentials.clone());
         }

@@ -53,12 +53,12 @@ impl Role {
             return Ok(Self { source: name.to_owned(), may, root: Some(Box::new(parsed.catalog)), ..Self::default() });
         }
         let known: Vec<&str> = parsed.catalog.sources.keys().map(String::as_str).collect();
-        let mut why = format!("{}: {}", root.display(), unknown("source", name, &known));
+        let mut reason = format!("{}: {}", root.display(), unknown("source", name, &known));
         // The source's declaration may be among the invalid ones.
         for defect in parsed.defects.iter().filter(|defect| !defect.note && defect.bundle.is_none()) {
-            why += &format!("\n{defect}");
+            reason += &format!("\n{defect}");
         }
-        Err(RoleError::Undeclared(why))
+        Err(RoleError::Undeclared(reason))
     }
 
     /// Adds the clusters of a running fleet. Declared labels take precedence over theirs.
@@ -164,8 +164,8 @@ mod tests {
     #[test]
     fn reports_undeclared_source() {
         let root = tree(&[("drover.yaml", &TEAM.replace("url: ", "uri: "))]);
-        let why = Role::of(root.path(), "team").unwrap_err().to_string();
-        assert!(why.contains("\"team\"") && why.contains("drover.yaml:5: defect: "), "{why}");
+        let reason = Role::of(root.path(), "team").unwrap_err().to_string();
+        assert!(reason.contains("\"team\"") && reason.contains("drover.yaml:5: defect: "), "{reason}");
         let missing = Role::of(&root.path().join("absent"), "team").unwrap_err();
         assert!(matches!(missing, RoleError::Tree(_)), "{missing}");
     }

@@ -82,11 +82,11 @@ pub(super) fn read(root: &Path, snapshot: &mut Snapshot, paths: BTreeSet<String>
         let Some(file) = snapshot.files.get_mut(path).filter(|file| file.mode.is_file()) else {
             continue;
         };
-        let full = root.join(path);
-        let failed = |error| TreeError::Io { path: full.clone(), error };
-        let length = fs::metadata(&full).map_err(failed)?.len();
+        let full_path = root.join(path);
+        let failed = |error| TreeError::Io { path: full_path.clone(), error };
+        let length = fs::metadata(&full_path).map_err(failed)?.len();
         if usize::try_from(length).is_ok_and(|length| length <= limits::FILE_BYTES_MAX) {
-            file.bytes = Some(fs::read(&full).map_err(failed)?.into());
+            file.bytes = Some(fs::read(&full_path).map_err(failed)?.into());
         }
     }
     snapshot.asked.extend(paths);

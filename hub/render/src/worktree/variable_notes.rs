@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use hub_core::desired::ObjectMeta;
-use hub_core::desired::early::Listed;
-use hub_core::source::kind_scope::scope;
+use hub_core::desired::early_binding::Listed;
 use hub_core::source::catalog::Defect;
+use hub_core::source::kind_scope::scope;
 use proto_model::bind::{self, Form};
 use proto_model::object::annotation;
 use serde_json::Value as Json;
@@ -30,13 +30,13 @@ const NUMBERS: [&str; 12] = [
 const OPT_IN: &str = "set `variableSyntax: flux` in the bundle to read it as Flux does";
 
 impl Offline {
-    pub(super) fn variable_notes(&self, found: &mut BTreeSet<Defect>) {
+    pub(super) fn variable_notes(&self, defects: &mut BTreeSet<Defect>) {
         for (name, variants) in &self.rendered {
             let Some(item) = self.catalog.bundles.get(name) else { continue };
             for rendered in variants.values().filter(|rendered| !rendered.meta.binds.is_empty()) {
                 for (object, meta) in rendered.objects.iter().zip(&rendered.meta.objects) {
                     for message in messages(&object.manifest(), meta, &rendered.meta.binds) {
-                        found.insert(
+                        defects.insert(
                             item.defect("spec.variables", format!("{}: {message}", meta.identity)).shown().as_note(),
                         );
                     }
@@ -66,7 +66,7 @@ fn messages(manifest: &Json, meta: &ObjectMeta, listed: &Listed) -> Vec<String> 
 fn visit(value: &Json, path: &str, listed: &Listed, messages: &mut Vec<String>) {
     match value {
         Json::Array(items) => {
-            items.iter().enumerate().for_each(|(at, item)| visit(item, &format!("{path}/{at}"), listed, messages))
+            items.iter().enumerate().for_each(|(index, item)| visit(item, &format!("{path}/{index}"), listed, messages))
         }
         Json::Object(map) => map.iter().for_each(|(key, item)| visit(item, &format!("{path}/{key}"), listed, messages)),
         Json::String(text) => messages.extend(flux_form(text, listed).map(|message| format!("{path}: {message}"))),

@@ -30,7 +30,12 @@ pub(crate) fn rejects_remote_base() -> Result<()> {
         "ssh://git@example.com/x/y.git",
     ] {
         let case = overlay(&format!("resources:\n- ../base\n- {address}\n"));
-        case.assert_defect(&programs, "o/kustomization.yaml", 3, &format!("{address} is remote, and nothing is fetched"))?;
+        case.assert_defect(
+            &programs,
+            "o/kustomization.yaml",
+            3,
+            &format!("{address} is remote, and nothing is fetched"),
+        )?;
     }
     Ok(())
 }
@@ -53,7 +58,12 @@ pub(crate) fn reports_cycle() -> Result<()> {
 /// A symbolic link is never written to the work directory, so Kustomize finds no file.
 pub(crate) fn does_not_follow_links() -> Result<()> {
     let case = overlay("resources:\n- ../base\n- link.yaml\n");
-    case.assert_defect(&programs()?, "o/kustomization.yaml", 3, "o/link.yaml is not in the source, or is a symbolic link")
+    case.assert_defect(
+        &programs()?,
+        "o/kustomization.yaml",
+        3,
+        "o/link.yaml is not in the source, or is a symbolic link",
+    )
 }
 
 pub(crate) fn reads_outside_files_only_from_the_source() -> Result<()> {
@@ -65,7 +75,12 @@ pub(crate) fn reads_outside_files_only_from_the_source() -> Result<()> {
 }
 
 pub(crate) fn reports_unknown_field() -> Result<()> {
-    overlay("resources: [../base]\nresourcess: []\n").assert_defect(&programs()?, "o/kustomization.yaml", 2, "resourcess")
+    overlay("resources: [../base]\nresourcess: []\n").assert_defect(
+        &programs()?,
+        "o/kustomization.yaml",
+        2,
+        "resourcess",
+    )
 }
 
 /// Nine levels of ten aliases, which expand to a billion strings.
@@ -95,9 +110,9 @@ pub(crate) fn reports_failing_patch() -> Result<()> {
     let defect = case.defect(&programs()?)?;
     ensure!(defect.file == "o/kustomization.yaml" && defect.message.contains("/data/no"), "{defect}");
     let mut case = overlay("resources: [../base]\n");
-    let patch = |at: u32, text: &str| {
+    let patch = |index: u32, text: &str| {
         let content = serde_json::json!({"target": {"kind": "ConfigMap"}, "patch": text});
-        Arc::new(Patch::new("drover.yaml", 10 + at, &format!("spec.patches.{at}"), content))
+        Arc::new(Patch::new("drover.yaml", 10 + index, &format!("spec.patches.{index}"), content))
     };
     let good = "- {op: add, path: /data/x, value: y}";
     case.input.patches =

@@ -52,8 +52,8 @@ impl Fixture {
 
     fn depend_on(&self, versions: &[&str]) -> Result<()> {
         let mut chart = "apiVersion: v2\nname: app\nversion: 1.0.0\ndependencies:\n".to_owned();
-        for (at, version) in versions.iter().enumerate() {
-            chart += &format!("- {{name: inner, alias: d{at}, version: '{version}', repository: '{}'}}\n", self.url);
+        for (index, version) in versions.iter().enumerate() {
+            chart += &format!("- {{name: inner, alias: d{index}, version: '{version}', repository: '{}'}}\n", self.url);
         }
         write(&self.source, "app/Chart.yaml", &chart)
     }

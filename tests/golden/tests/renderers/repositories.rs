@@ -75,9 +75,9 @@ fn check_output(tree: &Offline, (bundle, cluster): (&str, &str), keyword: &str, 
         "absent" => ensure!(object.is_none(), "it exists"),
         "object" => check_field(object.context("it does not exist")?, field)?,
         "setting" => {
-            let full = format!("main/{bundle}");
-            let variant = tree.goals().bundles[&full].pairs[0].0.variant;
-            let rendered = tree.rendered(&full, &variant).context("no variant")?;
+            let bundle_name = format!("main/{bundle}");
+            let variant = tree.goals().bundles[&bundle_name].pairs[0].0.variant;
+            let rendered = tree.rendered(&bundle_name, &variant).context("no variant")?;
             check_field(&serde_json::to_value(&rendered.variant.settings)?, rest)?;
         }
         _ => bail!("unknown check"),

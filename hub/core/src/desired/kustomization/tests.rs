@@ -165,7 +165,7 @@ fn reports_line_of_invalid_references() {
 /// Each nested base uses stack space.
 #[test]
 fn limits_base_depth() {
-    let file = |at: usize| (format!("k{at}/kustomization.yaml"), format!("resources:\n- ../k{}\n", at + 1));
+    let file = |index: usize| (format!("k{index}/kustomization.yaml"), format!("resources:\n- ../k{}\n", index + 1));
     let files: Vec<(String, String)> = (0..990).map(file).collect();
     let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (&**path, &**text)).collect();
     assert_eq!(

@@ -120,10 +120,10 @@ fn visit(start: usize, edges: &[Vec<usize>], seen: &mut [bool], done: &mut Vec<u
         return;
     }
     let mut path = vec![(start, 0)];
-    while let Some((node, at)) = path.last_mut() {
-        match edges.get(*node).and_then(|on| on.get(*at)) {
+    while let Some((node, index)) = path.last_mut() {
+        match edges.get(*node).and_then(|on| on.get(*index)) {
             Some(next) => {
-                *at += 1;
+                *index += 1;
                 if first_visit(*next) {
                     path.push((*next, 0));
                 }

@@ -101,7 +101,7 @@ fn header(root: &Node, kind: Option<&str>, parsed: &mut Read) -> Result<(), Find
             "the document is not a declaration: expected a map with apiVersion, kind and metadata",
         ));
     };
-    let at = |path: &str| root.line_at(path.split('.'));
+    let line_of = |path: &str| root.line_at(path.split('.'));
     match root.get("apiVersion").and_then(Node::text) {
         Some(API_VERSION) => {}
         found => {
@@ -109,12 +109,12 @@ fn header(root: &Node, kind: Option<&str>, parsed: &mut Read) -> Result<(), Find
                 "apiVersion is {}, expected {API_VERSION}; put Kubernetes manifests in a separate file",
                 found.unwrap_or("missing")
             );
-            return Err(Finding::defect(at("apiVersion"), message));
+            return Err(Finding::defect(line_of("apiVersion"), message));
         }
     }
     let Some(found) = parsed.kind else {
         let known: Vec<&str> = KINDS.iter().map(|(name, _)| *name).collect();
-        return Err(Finding::defect(at("kind"), unknown("kind", kind.unwrap_or_default(), &known)));
+        return Err(Finding::defect(line_of("kind"), unknown("kind", kind.unwrap_or_default(), &known)));
     };
     for (key, _) in entries {
         const KNOWN: [&str; 4] = ["apiVersion", "kind", "metadata", "spec"];
@@ -176,7 +176,7 @@ fn metadata(root: &Node, kind: Kind) -> Result<Metadata, Finding> {
         return Err(Finding::defect(root.line, "the declaration has no metadata; set metadata.name"));
     };
     let metadata: Metadata = from_node(node).map_err(|error| Finding::defect(error.line, error.message))?;
-    let at = |path: [&str; 2]| root.line_at(path);
+    let line_of = |path: [&str; 2]| root.line_at(path);
     let checked = match kind {
         Kind::Cluster => name::check_cluster(&metadata.name),
         Kind::Bundle => name::check_bundle(&metadata.name),
@@ -185,11 +185,11 @@ fn metadata(root: &Node, kind: Kind) -> Result<Metadata, Finding> {
             name::check_label("declared", &metadata.name, 63)
         }
     };
-    checked.map_err(|error| Finding::defect(at(["metadata", "name"]), error.to_string()))?;
+    checked.map_err(|error| Finding::defect(line_of(["metadata", "name"]), error.to_string()))?;
     if metadata.labels.len() > limits::CLUSTER_LABELS_MAX {
         let message =
             format!("metadata has {} labels; the limit is {}", metadata.labels.len(), limits::CLUSTER_LABELS_MAX);
-        return Err(Finding::defect(at(["metadata", "labels"]), message));
+        return Err(Finding::defect(line_of(["metadata", "labels"]), message));
     }
     for (key, value) in &metadata.labels {
         check_label(key, value)
@@ -237,8 +237,8 @@ fn collect_lines(node: &Node, path: &str, depth: usize, lines: &mut BTreeMap<Str
             }
         }
         Data::List(items) => {
-            for (at, item) in items.iter().enumerate() {
-                let path = format!("{path}.{at}");
+            for (index, item) in items.iter().enumerate() {
+                let path = format!("{path}.{index}");
                 lines.insert(path.clone(), item.line);
                 collect_lines(item, &path, depth, lines);
             }

@@ -133,7 +133,7 @@ fn read_file(file: &File, cache: &Cache) -> Result<Arc<FileRead>, String> {
     match &file.bytes {
         Some(bytes) if bytes.len() <= max => {
             let documents = yaml::read(bytes)
-                .map(|documents| documents.iter().filter(|one| !one.root.is_null()).map(document::read).collect());
+                .map(|documents| documents.iter().filter(|item| !item.root.is_null()).map(document::read).collect());
             Ok(Arc::new(FileRead { documents }))
         }
         Some(_) => Err(format!("the file is larger than {max} bytes; split it")),
@@ -209,7 +209,7 @@ impl<'a> State<'a> {
         let Some(first) = candidates.get(winner) else {
             return;
         };
-        for (_, loser) in candidates.iter().enumerate().filter(|(at, _)| *at != winner) {
+        for (_, loser) in candidates.iter().enumerate().filter(|(index, _)| *index != winner) {
             let message = format!(
                 "{kind:?} {name} is already declared in {} line {}; rename one of them",
                 first.file, first.read.line
@@ -271,12 +271,12 @@ impl<'a> State<'a> {
     }
 
     fn last_file(&self, kind: Kind, name: &str) -> Option<&'a str> {
-        let full = self.full(name);
+        let qualified_name = self.full(name);
         match kind {
             Kind::Cluster => self.last.clusters.get(name).map(|item| &*item.file),
             Kind::VariableSet => self.last.variable_sets.iter().find(|item| item.name == name).map(|item| &*item.file),
-            Kind::Bundle => self.last.bundles.get(&full).map(|item| &*item.file),
-            Kind::RolloutPolicy => self.last.policies.get(&full).map(|item| &*item.file),
+            Kind::Bundle => self.last.bundles.get(&qualified_name).map(|item| &*item.file),
+            Kind::RolloutPolicy => self.last.policies.get(&qualified_name).map(|item| &*item.file),
             Kind::HealthCheck => self.last.health_checks.iter().find(|item| item.name == name).map(|item| &*item.file),
             Kind::Source => self.last.sources.get(name).map(|item| &*item.file),
         }
@@ -320,8 +320,8 @@ impl<'a> State<'a> {
 
     /// Keeps the last valid version of a rejected declaration. `why` is given if the reason is not among the document's
     /// findings.
-    fn keep(&mut self, kind: Kind, name: &str, candidate: &Claim<'_>, why: Option<String>) {
-        let full = self.full(name);
+    fn keep(&mut self, kind: Kind, name: &str, candidate: &Claim<'_>, reason: Option<String>) {
+        let qualified_name = self.full(name);
         match kind {
             Kind::Cluster => {
                 let last = self.last.clusters.get(name).cloned();
@@ -331,14 +331,14 @@ impl<'a> State<'a> {
                 let last = self.last.variable_sets.iter().find(|item| item.name == name);
                 self.catalog.variable_sets.extend(last.cloned());
             }
-            Kind::RolloutPolicy => self.keep_policy(&full),
+            Kind::RolloutPolicy => self.keep_policy(&qualified_name),
             Kind::Bundle => {
                 let found = candidate.read.findings.iter().find(|finding| finding.is_defect());
-                let found = found.filter(|_| why.is_none());
+                let found = found.filter(|_| reason.is_none());
                 let line = found.map_or(candidate.read.line, |finding| finding.line);
-                let why = found.map(|finding| finding.message.clone()).or(why);
-                let why = why.unwrap_or_else(|| "the declaration is invalid".into());
-                self.hold(full, format!("{}:{line}: {why}", candidate.file));
+                let reason = found.map(|finding| finding.message.clone()).or(reason);
+                let reason = reason.unwrap_or_else(|| "the declaration is invalid".into());
+                self.hold(qualified_name, format!("{}:{line}: {reason}", candidate.file));
                 self.boundary(candidate.file, candidate.read.path.as_deref());
             }
             Kind::HealthCheck => {
@@ -352,17 +352,17 @@ impl<'a> State<'a> {
         }
     }
 
-    fn keep_policy(&mut self, full: &str) {
-        if let Some(last) = self.last.policies.get(full) {
-            self.catalog.policies.insert(full.into(), last.clone());
+    fn keep_policy(&mut self, qualified_name: &str) {
+        if let Some(last) = self.last.policies.get(qualified_name) {
+            self.catalog.policies.insert(qualified_name.into(), last.clone());
         }
     }
 
-    fn hold(&mut self, full: String, why: String) {
-        if let Some(last) = self.last.bundles.get(&full) {
-            self.catalog.bundles.insert(full.clone(), last.clone());
+    fn hold(&mut self, qualified_name: String, reason: String) {
+        if let Some(last) = self.last.bundles.get(&qualified_name) {
+            self.catalog.bundles.insert(qualified_name.clone(), last.clone());
         }
-        self.catalog.held.insert(full, shown(&why, limits::DEFECT_BYTES_MAX));
+        self.catalog.held.insert(qualified_name, shown(&reason, limits::DEFECT_BYTES_MAX));
     }
 
     /// Drops kept declarations that the source is no longer permitted to have.
@@ -403,19 +403,21 @@ impl<'a> State<'a> {
                 self.catalog.sources.insert(name.clone(), item.clone());
             }
         }
-        for (full, item) in &last.policies {
-            if files.contains_key(&*item.file) && !self.catalog.policies.contains_key(full) {
-                self.keep_policy(full);
+        for (qualified_name, item) in &last.policies {
+            if files.contains_key(&*item.file) && !self.catalog.policies.contains_key(qualified_name) {
+                self.keep_policy(qualified_name);
             }
         }
-        for (full, item) in &last.bundles {
-            let known = self.catalog.bundles.contains_key(full) || self.catalog.held.contains_key(full);
-            if let Some(why) = files.get(&*item.file).filter(|_| !known) {
-                let at = if why.line == 0 { why.file.clone() } else { format!("{}:{}", why.file, why.line) };
-                self.hold(full.clone(), format!("{at}: {}", why.message));
+        for (qualified_name, item) in &last.bundles {
+            let known =
+                self.catalog.bundles.contains_key(qualified_name) || self.catalog.held.contains_key(qualified_name);
+            if let Some(reason) = files.get(&*item.file).filter(|_| !known) {
+                let location =
+                    if reason.line == 0 { reason.file.clone() } else { format!("{}:{}", reason.file, reason.line) };
+                self.hold(qualified_name.clone(), format!("{location}: {}", reason.message));
                 // Status finds the reason for a hold through the defect that names the bundle.
-                self.defects.remove(why);
-                self.defects.insert(why.clone().holding(full));
+                self.defects.remove(reason);
+                self.defects.insert(reason.clone().holding(qualified_name));
             }
         }
     }

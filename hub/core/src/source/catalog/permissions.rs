@@ -1,17 +1,15 @@
 //! Checks a source's declarations and rendered objects against the permissions (`may`) that the root source grants it.
 //!
 //! **Invariant:** permissions are enforced only in this crate: when the catalog is parsed and when goals are computed.
-//! Before a merge, when no cluster is known, `desired::forbidden` checks the renderings instead.
+//! Before a merge, when no cluster is known, `desired::forbidden_objects` checks the renderings instead.
 
 use globset::{Glob, GlobMatcher};
-use proto_model::bind::BindError;
-use proto_model::{Identity, Variables};
+use proto_model::Identity;
 
 use super::document::Kind;
 use super::source_spec::{Declarable, May};
 use super::spec::BundleSpec;
 use super::{Declared, Defect, service_account};
-use crate::desired::VariantMeta;
 use crate::source::kind_scope::{Scope, scope};
 
 /// Used when neither an object nor its bundle names a namespace.
@@ -39,9 +37,9 @@ impl May {
 
     /// Checks a bundle's declaration.
     pub(super) fn check(&self, item: &Declared<BundleSpec>) -> Vec<Defect> {
-        let mut found = Vec::new();
-        if let Some(namespace) = item.spec.namespace.as_deref().filter(|one| !self.takes_namespace(one)) {
-            found.push(item.defect("spec.namespace", self.wrong_namespace(namespace)));
+        let mut defects = Vec::new();
+        if let Some(namespace) = item.spec.namespace.as_deref().filter(|entry| !self.takes_namespace(entry)) {
+            defects.push(item.defect("spec.namespace", self.wrong_namespace(namespace)));
         }
         let helm = item.spec.render.as_ref().and_then(|render| render.helm.as_ref());
         if let Some(name) =
@@ -51,30 +49,25 @@ impl May {
                 "this source may not use credentials {name}; add the name to may.credentials of its Source, \
                      or use a chart that does not need them"
             );
-            found.push(item.defect("spec.render.helm.credentials", message));
+            defects.push(item.defect("spec.render.helm.credentials", message));
         }
         let names = item.spec.render.iter().flat_map(|render| render.chart_credentials.values());
         for name in names.filter(|name| !self.credentials.contains(*name)) {
             let message =
                 format!("this source may not use credentials {name}; add the name to may.credentials of its Source");
-            found.push(item.defect("spec.render.chartCredentials", message));
+            defects.push(item.defect("spec.render.chartCredentials", message));
         }
         // Impersonating a service account of another namespace would gain that account's permissions.
         let account = item.spec.service_account.as_ref();
         let account = account.and_then(|text| service_account(text, item.spec.namespace.as_deref()).ok());
-        if let Some(account) = account.filter(|one| !self.takes_namespace(&one.namespace)) {
-            found.push(item.defect("spec.serviceAccount", self.wrong_namespace(&account.namespace)));
+        if let Some(account) = account.filter(|entry| !self.takes_namespace(&entry.namespace)) {
+            defects.push(item.defect("spec.serviceAccount", self.wrong_namespace(&account.namespace)));
         }
-        found
+        defects
     }
 
-    /// Describes the objects of a variant that the source may not deploy. Fails if a variable in an object's name has
-    /// no value.
-    pub(crate) fn problems(&self, meta: &VariantMeta, variables: &Variables) -> Result<Vec<String>, BindError> {
-        Ok(meta.identities(variables)?.iter().filter_map(|identity| self.problem(identity)).collect())
-    }
-
-    fn problem(&self, identity: &Identity) -> Option<String> {
+    /// Why the source may not deploy an object; `None` if it may.
+    pub(crate) fn problem(&self, identity: &Identity) -> Option<String> {
         let kind = &identity.kind;
         let is_namespaced = match scope(kind) {
             Some(Scope::Namespaced) => true,

@@ -18,8 +18,8 @@ pub(super) fn check(catalog: &mut Catalog, last: &Catalog, source: &str, defects
     let cyclic = circles(&catalog.bundles);
     let successors = successors(catalog, last);
     let mut held = Vec::new();
-    for (full, item) in &catalog.bundles {
-        if catalog.held.contains_key(full) {
+    for (qualified_name, item) in &catalog.bundles {
+        if catalog.held.contains_key(qualified_name) {
             continue;
         }
         let mut found = Vec::new();
@@ -28,45 +28,45 @@ pub(super) fn check(catalog: &mut Catalog, last: &Catalog, source: &str, defects
         policy(catalog, item, &mut found);
         dependencies(item, source, &known, defects.len(), &mut found);
         replaces(item, &known, &successors, &mut found);
-        if let Some(cycle) = cyclic.get(full) {
+        if let Some(cycle) = cyclic.get(qualified_name) {
             found.push(item.defect("spec.dependsOn", format!("dependency cycle: {cycle}")));
         }
         if let Some(first) = found.iter().find(|defect| !defect.note) {
-            held.push((full.clone(), format!("{}:{}: {}", first.file, first.line, first.message)));
+            held.push((qualified_name.clone(), format!("{}:{}: {}", first.file, first.line, first.message)));
         }
         defects.extend(found.into_iter().map(|defect| match defect.note {
             true => defect,
-            false => defect.holding(full),
+            false => defect.holding(qualified_name),
         }));
     }
-    for (full, why) in held {
-        let dropped = match last.bundles.get(&full) {
-            Some(good) => catalog.bundles.insert(full.clone(), good.clone()),
-            None => catalog.bundles.remove(&full),
+    for (qualified_name, reason) in held {
+        let dropped = match last.bundles.get(&qualified_name) {
+            Some(good) => catalog.bundles.insert(qualified_name.clone(), good.clone()),
+            None => catalog.bundles.remove(&qualified_name),
         };
         if let Some(dropped) = dropped
             && let Some(directory) = directory(&dropped.file, &dropped.spec.path)
         {
             catalog.boundaries.insert(directory);
         }
-        catalog.held.insert(full, why);
+        catalog.held.insert(qualified_name, reason);
     }
 }
 
-fn path(item: &Declared<BundleSpec>, found: &mut Vec<Defect>) {
+fn path(item: &Declared<BundleSpec>, defects: &mut Vec<Defect>) {
     if directory(&item.file, &item.spec.path).is_none() {
         let message = format!("path {:?} is outside the source", item.spec.path);
-        found.push(item.defect("spec.path", message));
+        defects.push(item.defect("spec.path", message));
     }
 }
 
-fn policy(catalog: &Catalog, item: &Declared<BundleSpec>, found: &mut Vec<Defect>) {
+fn policy(catalog: &Catalog, item: &Declared<BundleSpec>, defects: &mut Vec<Defect>) {
     let Some(name) = &item.spec.rollout else {
         return;
     };
     if catalog.policy_of(item).is_none() {
         let known: Vec<&str> = catalog.policies.values().map(|item| &*item.name).collect();
-        found.push(item.defect("spec.rollout", unknown("rollout policy", name, &known)));
+        defects.push(item.defect("spec.rollout", unknown("rollout policy", name, &known)));
     }
 }
 
@@ -77,14 +77,14 @@ fn successors(catalog: &Catalog, last: &Catalog) -> BTreeMap<String, String> {
         item.spec.replaces.iter().map(|old| full_name(&item.source, old)).collect()
     };
     let mut found: BTreeMap<String, (bool, &String)> = BTreeMap::new();
-    for (full, item) in &catalog.bundles {
-        let before = last.bundles.get(full).map(replaced).unwrap_or_default();
+    for (qualified_name, item) in &catalog.bundles {
+        let before = last.bundles.get(qualified_name).map(replaced).unwrap_or_default();
         for old in replaced(item) {
-            let claim = (!before.contains(&old), full);
+            let claim = (!before.contains(&old), qualified_name);
             found.entry(old).and_modify(|first| *first = claim.min(*first)).or_insert(claim);
         }
     }
-    found.into_iter().map(|(old, (_, full))| (old, full.clone())).collect()
+    found.into_iter().map(|(old, (_, qualified_name))| (old, qualified_name.clone())).collect()
 }
 
 /// A bundle may only replace bundles of its own source that are no longer declared.
@@ -92,12 +92,12 @@ fn replaces(
     item: &Declared<BundleSpec>,
     known: &BTreeSet<&String>,
     successors: &BTreeMap<String, String>,
-    found: &mut Vec<Defect>,
+    defects: &mut Vec<Defect>,
 ) {
     let (own, source) = (item.full_name(), format!("{}/", item.source));
-    for (at, old) in item.spec.replaces.iter().enumerate() {
+    for (index, old) in item.spec.replaces.iter().enumerate() {
         let old = full_name(&item.source, old);
-        let field = format!("spec.replaces.{at}");
+        let field = format!("spec.replaces.{index}");
         let message = if !old.starts_with(&source) {
             format!("cannot replace {old}: it belongs to another source")
         } else if old == own {
@@ -109,7 +109,7 @@ fn replaces(
         } else {
             continue;
         };
-        found.push(item.defect(&field, message));
+        defects.push(item.defect(&field, message));
     }
 }
 
@@ -120,13 +120,13 @@ fn dependencies(
     defects: usize,
     found: &mut Vec<Defect>,
 ) {
-    for (at, dependency) in item.spec.depends_on.iter().enumerate() {
-        let full = full_name(&item.source, &dependency.bundle);
-        if known.contains(&full) {
+    for (index, dependency) in item.spec.depends_on.iter().enumerate() {
+        let qualified_name = full_name(&item.source, &dependency.bundle);
+        if known.contains(&qualified_name) {
             continue;
         }
-        let field = format!("spec.dependsOn.{at}");
-        found.push(if full.starts_with(&format!("{source}/")) {
+        let field = format!("spec.dependsOn.{index}");
+        found.push(if qualified_name.starts_with(&format!("{source}/")) {
             let own = known.iter().filter_map(|name| name.strip_prefix(source)?.strip_prefix('/'));
             let message = match defects.saturating_mul(known.len()) < NEAREST_LOOKS_MAX {
                 true => unknown("bundle", &dependency.bundle, &own.collect::<Vec<_>>()),
@@ -136,7 +136,7 @@ fn dependencies(
         } else {
             // Another source may declare the bundle later.
             let message = format!(
-                "dependency {full} is not declared in this source; clusters wait until its own source provides it"
+                "dependency {qualified_name} is not declared in this source; clusters wait until its own source provides it"
             );
             item.defect(&field, message).as_note()
         });

@@ -7,8 +7,7 @@ use proto_model::Value;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, de};
 
-/// The newtype name that makes the YAML deserializer yield a scalar in its stored form, with its original spelling.
-pub const SCALAR: &str = "drover.dev/scalar";
+use crate::source::yaml::SCALAR;
 
 /// A string, number or boolean that keeps its original spelling, so that `1.10` does not become `1.1`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -86,7 +86,7 @@ pub struct BundleSpec {
     /// Whether to take over existing objects that Drover did not create.
     #[serde(default)]
     pub adopt: Adopt,
-    /// What happens to the objects when the bundle is removed or no longer targets a cluster.
+    /// Whether to delete or orphan the objects when the bundle is removed or no longer targets a cluster.
     #[serde(default)]
     pub on_removal: OnRemoval,
     /// Custom health checks, in addition to the built-in ones.
@@ -317,7 +317,7 @@ pub enum Adopt {
     Never,
 }
 
-/// What happens to the objects of a removed bundle.
+/// Whether to delete or orphan the objects of a removed bundle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum OnRemoval {

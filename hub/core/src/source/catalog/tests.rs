@@ -29,8 +29,8 @@ fn reuses_cached_files() {
     assert_eq!(again.catalog.clusters["c1"].file, "a/drover.yaml");
     // Entries that the last snapshot did not use are evicted.
     let _ = parse(&snapshot(&[]), "main", None, &mut cache);
-    let gone = parse(&snapshot(&[("drover.yaml", "1", None)]), "main", None, &mut cache);
-    assert_eq!(gone.defects.len(), 1);
+    let removed = parse(&snapshot(&[("drover.yaml", "1", None)]), "main", None, &mut cache);
+    assert_eq!(removed.defects.len(), 1);
 }
 
 #[test]
@@ -93,30 +93,10 @@ fn unreadable_file_holds_its_bundles() {
     ] {
         let files = snapshot(&[("drover.yaml", "2", broken.as_deref())]);
         let after = parse(&files, "main", Some(&first.catalog), &mut Cache::default());
-        let named: Vec<_> = after.defects.iter().map(|one| (one.bundle.as_deref(), one.line)).collect();
+        let named: Vec<_> = after.defects.iter().map(|item| (item.bundle.as_deref(), item.line)).collect();
         assert_eq!(named, [(Some("main/a"), line), (Some("main/b"), line)]);
         assert!(after.catalog.held["main/a"].starts_with(file), "{}", after.catalog.held["main/a"]);
         assert_eq!(after.catalog.bundles, first.catalog.bundles);
         assert_eq!(after.catalog.clusters["c1"].spec, first.catalog.clusters["c1"].spec);
-    }
-}
-
-proptest::proptest! {
-    // A source can contain arbitrary bytes. They must never cause a panic.
-    #[test]
-    fn arbitrary_bytes_do_not_panic(
-        noise in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..60),
-        at in proptest::prelude::any::<proptest::sample::Index>(),
-        cut in 0usize..8,
-    ) {
-        let mut bytes = CLUSTER.replace("Cluster", "Bundle").into_bytes();
-        let at = at.index(bytes.len());
-        let end = (at + cut).min(bytes.len());
-        bytes.splice(at..end, noise);
-        let file = File { id: "1".into(), mode: Mode::Regular, bytes: Some(bytes.into()) };
-        let files = [("drover.yaml".to_owned(), file)].into();
-        let snapshot = Snapshot { files, ..Snapshot::default() };
-        let parsed = parse(&snapshot, "main", None, &mut Cache::default());
-        let _ = crate::desired::wanted(&parsed.catalog, &snapshot, "1.33".into());
     }
 }

@@ -90,30 +90,30 @@ impl<S> Findings<'_, S> {
     /// Validates the health check at `path`.
     fn check(&mut self, path: &str, check: &HealthCheckSpec) {
         // Lines are recorded only down to a certain depth.
-        let at = |field: &str| match format!("{path}.{field}") {
+        let field_path = |field: &str| match format!("{path}.{field}") {
             deep if self.item.lines.contains_key(&deep) => deep,
             _ => path.to_owned(),
         };
         if check.api_version.is_empty() || check.api_version.matches('/').count() > 1 {
             self.defect(
-                &at("apiVersion"),
+                &field_path("apiVersion"),
                 format!("invalid apiVersion {:?}; expected a value such as apps/v1", check.api_version),
             );
         }
         if check.kind.is_empty() {
-            self.defect(&at("kind"), "the health check has no kind");
+            self.defect(&field_path("kind"), "the health check has no kind");
         }
-        self.at_most(&at("names"), check.names.len(), limits::HEALTH_CHECK_NAMES_MAX);
+        self.at_most(&field_path("names"), check.names.len(), limits::HEALTH_CHECK_NAMES_MAX);
         if let Some(empty) = check.names.iter().position(String::is_empty) {
             self.defect(
-                &at(&format!("names.{empty}")),
+                &field_path(&format!("names.{empty}")),
                 "`names` has an empty entry; omit `names` to select all objects",
             );
         }
-        self.selector(&at("selector"), &check.selector);
+        self.selector(&field_path("selector"), &check.selector);
         for (field, text) in [("healthy", Some(&check.healthy)), ("degraded", check.degraded.as_ref())] {
             if let Some(Err(error)) = text.map(|text| Expression::compile(text)) {
-                self.defect(&at(field), format!("{field} {error}"));
+                self.defect(&field_path(field), format!("{field} {error}"));
             }
         }
     }
@@ -125,9 +125,9 @@ impl<S> Findings<'_, S> {
     }
 
     fn windows(&mut self, path: &str, windows: &[Window]) {
-        for (at, window) in windows.iter().enumerate() {
+        for (index, window) in windows.iter().enumerate() {
             if let Err(reason) = window::check(window) {
-                self.defect(&format!("{path}.{at}"), reason);
+                self.defect(&format!("{path}.{index}"), reason);
             }
         }
     }
@@ -165,8 +165,8 @@ pub(super) fn policy(item: &Declared<RolloutPolicySpec>, out: &mut Vec<Finding>)
     if spec.deadline.secs == 0 {
         findings.defect("spec.deadline", "deadline must be longer than 0s, or every cluster fails immediately");
     }
-    for (at, wave) in spec.waves.iter().enumerate() {
-        let path = format!("spec.waves.{at}");
+    for (index, wave) in spec.waves.iter().enumerate() {
+        let path = format!("spec.waves.{index}");
         if matches!(wave.take, Some(Amount::Count(0) | Amount::Percent(0))) {
             findings.defect(&format!("{path}.take"), "take: 0 selects no cluster; raise it or remove the wave");
         }
@@ -207,9 +207,9 @@ pub(super) fn source(item: &Declared<SourceSpec>, out: &mut Vec<Finding>) {
     }
     let globs = spec.may.namespaces.iter().flatten();
     findings.at_most("spec.may.namespaces", globs.clone().count(), limits::GLOBS_PER_SOURCE_MAX);
-    for (at, glob) in globs.enumerate() {
+    for (index, glob) in globs.enumerate() {
         if super::permissions::matcher(glob).is_none() {
-            findings.defect(&format!("spec.may.namespaces.{at}"), format!("{glob:?} is not a valid glob pattern"));
+            findings.defect(&format!("spec.may.namespaces.{index}"), format!("{glob:?} is not a valid glob pattern"));
         }
     }
     findings.at_most("spec.may.namespacedKinds", spec.may.namespaced_kinds.len(), limits::GLOBS_PER_SOURCE_MAX);
@@ -256,29 +256,29 @@ fn shape(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {
         findings.defect("spec.namespace", error.to_string());
     }
     for (field, globs) in [("include", &spec.include), ("exclude", &spec.exclude)] {
-        for (at, glob) in globs.iter().enumerate() {
+        for (index, glob) in globs.iter().enumerate() {
             if let Err(error) = GlobBuilder::new(glob).literal_separator(true).build() {
-                findings.defect(&format!("spec.{field}.{at}"), format!("invalid glob pattern: {}", error.kind()));
+                findings.defect(&format!("spec.{field}.{index}"), format!("invalid glob pattern: {}", error.kind()));
             }
         }
     }
     let checks = spec.health.iter().flat_map(|health| &health.checks);
     findings.at_most("spec.health.checks", checks.clone().count(), limits::HEALTH_CHECKS_PER_BUNDLE_MAX);
-    for (at, check) in checks.enumerate() {
-        findings.check(&format!("spec.health.checks.{at}"), check);
+    for (index, check) in checks.enumerate() {
+        findings.check(&format!("spec.health.checks.{index}"), check);
     }
     findings.at_most("spec.targets", spec.targets.len(), limits::TARGETS_PER_BUNDLE_MAX);
     findings.at_most("spec.overrides", spec.overrides.len(), limits::TARGETS_PER_BUNDLE_MAX);
-    for (at, target) in spec.targets.iter().enumerate() {
-        findings.selector(&format!("spec.targets.{at}"), &target.selector);
+    for (index, target) in spec.targets.iter().enumerate() {
+        findings.selector(&format!("spec.targets.{index}"), &target.selector);
     }
-    for (at, over) in spec.overrides.iter().enumerate() {
-        findings.selector(&format!("spec.overrides.{at}"), &over.selector);
+    for (index, override_spec) in spec.overrides.iter().enumerate() {
+        findings.selector(&format!("spec.overrides.{index}"), &override_spec.selector);
     }
-    for (at, dependency) in spec.depends_on.iter().enumerate() {
-        let path = format!("spec.dependsOn.{at}");
-        let full = super::full_name("x", &dependency.bundle);
-        if let Err(error) = name::check_full_bundle(&full) {
+    for (index, dependency) in spec.depends_on.iter().enumerate() {
+        let path = format!("spec.dependsOn.{index}");
+        let qualified_name = super::full_name("x", &dependency.bundle);
+        if let Err(error) = name::check_full_bundle(&qualified_name) {
             findings.defect(&path, error.to_string());
         } else if dependency.bundle == item.name {
             findings.defect(&path, "a bundle cannot depend on itself");
@@ -302,9 +302,9 @@ fn variables(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec
             findings.value("spec.variables", name, default);
         }
     }
-    for (at, over) in spec.overrides.iter().enumerate() {
-        let path = format!("spec.overrides.{at}");
-        for (name, value) in &over.variables {
+    for (index, override_spec) in spec.overrides.iter().enumerate() {
+        let path = format!("spec.overrides.{index}");
+        for (name, value) in &override_spec.variables {
             findings.value(&path, name, value);
             if !spec.variables.contains_key(name) {
                 let known: Vec<&str> = spec.variables.keys().map(String::as_str).collect();
@@ -336,13 +336,13 @@ fn render(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) 
     for error in render.chart_credentials.values().filter_map(|name| name::check_label("credentials", name, 63).err()) {
         findings.defect("spec.render.chartCredentials", error.to_string());
     }
-    for (at, api_version) in render.api_versions.iter().enumerate() {
+    for (index, api_version) in render.api_versions.iter().enumerate() {
         if api_version.is_empty()
             || api_version.split('/').count() > 3
             || api_version.contains(|c: char| c.is_whitespace() || c == ',')
         {
             let message = format!("invalid API version {api_version:?}; expected group/version or group/version/Kind");
-            findings.defect(&format!("spec.render.apiVersions.{at}"), message);
+            findings.defect(&format!("spec.render.apiVersions.{index}"), message);
         }
     }
     if let Some(name) = render.helm.as_ref().and_then(|helm| helm.release_name.as_ref())

@@ -6,7 +6,9 @@ use serde::de::value::{MapAccessDeserializer, MapDeserializer, StrDeserializer};
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, IntoDeserializer, Visitor};
 
 use super::{Data, Key, Node};
-use crate::source::catalog::SCALAR;
+
+/// The newtype name that makes the YAML deserializer yield a scalar in its stored form, with its original spelling.
+pub(crate) const SCALAR: &str = "drover.dev/scalar";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeError {

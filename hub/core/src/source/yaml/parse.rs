@@ -172,14 +172,14 @@ struct Entries {
 impl Entries {
     fn insert(&mut self, key: Key, value: Node, repeated: Option<&mut Vec<Key>>) -> Result<(), Error> {
         match self.at.get_mut(&key.text) {
-            Some((at, true)) => {
-                repeated.ok_or_else(|| twice(&key.text, key.line, self.list[*at].0.line))?.push(key.clone());
-                self.list[*at] = (key, value);
+            Some((index, true)) => {
+                repeated.ok_or_else(|| twice(&key.text, key.line, self.list[*index].0.line))?.push(key.clone());
+                self.list[*index] = (key, value);
                 Ok(())
             }
-            Some((at, written)) => {
+            Some((index, written)) => {
                 *written = true;
-                self.list[*at] = (key, value);
+                self.list[*index] = (key, value);
                 Ok(())
             }
             None => {
@@ -196,8 +196,8 @@ impl Entries {
         match value.data {
             Data::Map(entries) => {
                 for (key, value) in entries {
-                    if let Some((at, _)) = self.at.get(&key.text) {
-                        self.list[*at] = (key, value);
+                    if let Some((index, _)) = self.at.get(&key.text) {
+                        self.list[*index] = (key, value);
                     } else {
                         self.at.insert(key.text.clone(), (self.list.len(), false));
                         self.list.push((key, value));

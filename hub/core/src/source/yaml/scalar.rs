@@ -121,7 +121,7 @@ pub(super) fn from_f64(value: f64) -> Option<Number> {
 fn looks_like_float(text: &str) -> bool {
     let text = text.strip_prefix(['+', '-']).unwrap_or(text);
     let (mantissa, exponent) = match text.find(['e', 'E']) {
-        Some(at) => (&text[..at], Some(&text[at + 1..])),
+        Some(offset) => (&text[..offset], Some(&text[offset + 1..])),
         None => (text, None),
     };
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());

@@ -103,7 +103,7 @@ fn within(path: &Path) -> Result<Option<String>, String> {
 }
 
 fn shown(path: &Path) -> String {
-    path.to_string_lossy().chars().filter(|letter| !letter.is_control()).take(200).collect()
+    path.to_string_lossy().chars().filter(|character| !character.is_control()).take(200).collect()
 }
 
 #[cfg(test)]

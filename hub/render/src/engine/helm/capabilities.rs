@@ -102,8 +102,8 @@ impl Capabilities {
         for path in paths {
             let Some(bytes) = chart.files.get_mut(path) else { continue };
             let Ok(text) = std::str::from_utf8(bytes) else { continue };
-            let hide = |(at, part): (usize, &str)| match literal(part) {
-                Some(api) if at > 0 && is_hidden(api) => part.replacen('"', "\"unserved.", 1),
+            let hide = |(index, part): (usize, &str)| match literal(part) {
+                Some(api) if index > 0 && is_hidden(api) => part.replacen('"', "\"unserved.", 1),
                 _ => part.to_owned(),
             };
             *bytes = text.split(HAS).enumerate().map(hide).collect::<Vec<_>>().join(HAS).into_bytes().into();

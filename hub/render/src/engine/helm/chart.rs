@@ -10,7 +10,7 @@ use proto_model::limits;
 
 use super::archive::{Room, unpack};
 use crate::engine::input::{Files, below, join, resolve};
-use crate::engine::manifests::at_file;
+use crate::error::at_file;
 
 #[derive(Debug)]
 pub(super) struct Chart {
@@ -59,8 +59,8 @@ impl Chart {
             return Err(vec![at_file(&file, "not a Helm chart: Chart.yaml is missing")]);
         }
         let mut budget = Room::default();
-        if let Some(why) = chart.files.values().find_map(|bytes| budget.take(bytes.len()).err()) {
-            return Err(vec![chart.defect("Chart.yaml", 0, why)]);
+        if let Some(reason) = chart.files.values().find_map(|bytes| budget.take(bytes.len()).err()) {
+            return Err(vec![chart.defect("Chart.yaml", 0, reason)]);
         }
         let mut pending = vec![(String::new(), 0)];
         while let Some((folder, depth)) = pending.pop() {
@@ -155,9 +155,9 @@ impl Chart {
         for name in packed {
             let (path, target) = (join(&charts, &format!("{name}.tgz")), join(&charts, &name));
             let Some(bytes) = self.files.remove(&path) else { continue };
-            let files = unpack(&bytes, budget).map_err(|why| self.defect(&path, 0, why))?;
-            let at = self.defect(&path, 0, String::new()).file;
-            self.places.insert(target.clone(), Place::Archive(at));
+            let files = unpack(&bytes, budget).map_err(|reason| self.defect(&path, 0, reason))?;
+            let location = self.defect(&path, 0, String::new()).file;
+            self.places.insert(target.clone(), Place::Archive(location));
             self.files.extend(files.into_iter().map(|(inside, bytes)| (join(&target, &inside), bytes)));
         }
         Ok(())
@@ -175,9 +175,9 @@ impl Chart {
             let target = join(&join(folder, "charts"), &dependency.name);
             let mut exists = false;
             for (inside, bytes) in below(source, &local) {
-                budget
-                    .take(bytes.len())
-                    .map_err(|why| self.defect(&file, dependency.line, format!("cannot add this dependency: {why}")))?;
+                budget.take(bytes.len()).map_err(|reason| {
+                    self.defect(&file, dependency.line, format!("cannot add this dependency: {reason}"))
+                })?;
                 self.files.insert(join(&target, inside), bytes.clone());
                 exists = true;
             }
@@ -301,10 +301,11 @@ mod tests {
 
     #[test]
     fn dependencies_share_one_limit() {
-        let many: String = (0..20).map(|at| format!("- {{name: lib{at}, repository: 'file://../lib'}}\n")).collect();
+        let many: String =
+            (0..20).map(|index| format!("- {{name: lib{index}, repository: 'file://../lib'}}\n")).collect();
         let mut list = vec![("app/Chart.yaml".to_owned(), format!("name: app\ndependencies:\n{many}"))];
         list.push(("lib/Chart.yaml".to_owned(), "name: lib".to_owned()));
-        list.extend((0..1_000).map(|at| (format!("lib/f{at}"), String::new())));
+        list.extend((0..1_000).map(|index| (format!("lib/f{index}"), String::new())));
         let list: Vec<(&str, &str)> = list.iter().map(|(path, text)| (&**path, &**text)).collect();
         let defects = chart(&list).unwrap_err();
         // The tenth dependency exceeds the limit, and later ones are not copied.

@@ -1,6 +1,6 @@
 //! Extracts the template, line and message from Helm's error output.
 
-use crate::redact::discreet;
+use crate::redact::{discreet, one_line};
 
 /// The template that failed, as Helm names it, and the line (0 if unknown). `None` if the error names no chart file.
 pub(super) fn place(text: &str) -> Option<(String, u32)> {
@@ -11,7 +11,7 @@ pub(super) fn place(text: &str) -> Option<(String, u32)> {
 }
 
 fn file_and_line(word: &str) -> Option<(String, u32)> {
-    let word = word.trim_matches(|letter: char| "()<>\"',;:".contains(letter));
+    let word = word.trim_matches(|character: char| "()<>\"',;:".contains(character));
     let mut parts = word.split(':');
     let path = parts.next()?;
     let is_template = [".yaml", ".yml", ".tpl", ".json", ".txt"].iter().any(|end| path.ends_with(end));
@@ -24,7 +24,11 @@ fn file_and_line(word: &str) -> Option<(String, u32)> {
 /// The line number in a YAML parse error; 0 if there is none.
 pub(super) fn yaml_line(text: &str) -> u32 {
     let after = text.split("yaml: line ").nth(1).unwrap_or_default();
-    after.split(|letter: char| !letter.is_ascii_digit()).next().and_then(|line| line.parse().ok()).unwrap_or_default()
+    after
+        .split(|character: char| !character.is_ascii_digit())
+        .next()
+        .and_then(|line| line.parse().ok())
+        .unwrap_or_default()
 }
 
 /// The redacted error on one line, without Helm's warnings and its `--debug` hint.
@@ -35,7 +39,7 @@ pub(super) fn words(text: &str) -> String {
         !line.starts_with("Use --debug flag") && !line.starts_with("level=WARN")
     });
     let text = lines.collect::<Vec<_>>().join(" ");
-    crate::manifest::output::shown(text.trim_start_matches("Error: "))
+    one_line(text.trim_start_matches("Error: "))
 }
 
 #[cfg(test)]

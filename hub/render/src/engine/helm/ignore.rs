@@ -29,7 +29,7 @@ impl Ignored {
 
     /// Whether a file or one of its parent folders is ignored.
     pub(super) fn has(&self, path: &str) -> bool {
-        let folders = path.match_indices('/').map(|(at, _)| (&path[..at], true));
+        let folders = path.match_indices('/').map(|(offset, _)| (&path[..offset], true));
         folders.chain([(path, false)]).any(|(path, is_folder)| self.matches(path, is_folder))
     }
 

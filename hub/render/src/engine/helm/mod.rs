@@ -20,13 +20,13 @@ use serde_json::Value as Json;
 
 use crate::engine::early_binding::Early;
 use crate::engine::input::{self, Files, Read, archive_path, below};
-use crate::engine::manifests::at_file;
+use crate::engine::pipeline::{failed, not_laid_out};
 use crate::engine::providers;
-use crate::error::Unrendered;
+use crate::error::{Unrendered, at_file};
 use crate::exec::{Failure, Runs, Tool, Work};
 use crate::manifest::document::Placed;
 use crate::manifest::output;
-use crate::render::{failed, not_laid_out};
+use crate::rendered::GeneratedValues;
 use archive::Room;
 use capabilities::Capabilities;
 use chart::{Chart, Place};
@@ -44,7 +44,7 @@ pub(crate) fn objects(
     helm: &Helm,
     read: Read<'_>,
     notes: &mut Vec<Defect>,
-    generated: &mut crate::GeneratedValues,
+    generated: &mut GeneratedValues,
 ) -> Result<Vec<Placed>, Unrendered> {
     let location = match &helm.chart {
         Where::Folder(folder) => Place::Folder(folder.clone()),
@@ -53,15 +53,16 @@ pub(crate) fn objects(
     let (Place::Folder(file) | Place::Archive(file)) = &location;
     runner.programs.require(Tool::Helm, file)?;
     // Archives and values files are checked for Git LFS pointers now, and other files once `.helmignore` is known.
-    let mut files =
-        input::collect(input, read, |path| path.ends_with(".tgz") || helm.values_files.iter().any(|one| one == path))?;
+    let mut files = input::collect(input, read, |path| {
+        path.ends_with(".tgz") || helm.values_files.iter().any(|item| item == path)
+    })?;
     add_subcharts(input, &mut files, read)?;
     let own = match &location {
         Place::Folder(folder) => below(&files, folder).map(|(path, bytes)| (path.to_owned(), bytes.clone())).collect(),
         Place::Archive(path) => {
             let bytes = read(path).ok_or_else(|| not_fetched(path))?;
             let unpacked = archive::unpack(&bytes, &mut Room::default());
-            unpacked.map_err(|why| vec![at_file(path, why)])?
+            unpacked.map_err(|reason| vec![at_file(path, reason)])?
         }
     };
     let mut chart = Chart::of(location.clone(), own, &files)?;
@@ -203,7 +204,7 @@ fn lay_out(work_dir: &Work, input: &RenderInput, helm: &Helm, chart: &Chart, fil
             );
         };
         let bound = if early.may_be_in(bytes) {
-            early.values_file(bytes).map_err(|(line, why)| vec![Defect { line, ..at_file(path, why) }])?
+            early.values_file(bytes).map_err(|(line, reason)| vec![Defect { line, ..at_file(path, reason) }])?
         } else {
             bytes.to_vec()
         };
@@ -211,7 +212,7 @@ fn lay_out(work_dir: &Work, input: &RenderInput, helm: &Helm, chart: &Chart, fil
     }
     for (number, values) in (helm.values_files.len()..).zip(&helm.values) {
         let bound = early.json(&Json::Object(values.clone()));
-        let bound = bound.map_err(|why| vec![at_file(&input.path, format!("in the bundle's values: {why}"))])?;
+        let bound = bound.map_err(|reason| vec![at_file(&input.path, format!("in the bundle's values: {reason}"))])?;
         values_files.insert(values_path(number), bound.to_string().into_bytes());
     }
     let chart = chart.files.iter().map(|(path, bytes)| (format!("{CHART}/{path}"), bytes.as_ref()));

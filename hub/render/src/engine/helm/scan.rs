@@ -20,8 +20,8 @@ impl<'a> Cursor<'a> {
     /// Advances past the next `delimiter`; `false` if there is none.
     fn skip_past(&mut self, delimiter: &str) -> bool {
         match self.text.find(delimiter) {
-            Some(at) => {
-                self.skip(at + delimiter.len());
+            Some(offset) => {
+                self.skip(offset + delimiter.len());
                 true
             }
             None => {
@@ -41,12 +41,12 @@ impl<'a> Cursor<'a> {
     /// Advances past a quoted string. Backslashes escape quotes, except in raw strings.
     fn skip_quoted(&mut self, quote: char) {
         let mut is_escaped = false;
-        for (at, character) in self.text.char_indices().skip(1) {
+        for (offset, character) in self.text.char_indices().skip(1) {
             match character {
                 _ if is_escaped => is_escaped = false,
                 '\\' if quote != '`' => is_escaped = true,
                 _ if character == quote => {
-                    self.skip(at + character.len_utf8());
+                    self.skip(offset + character.len_utf8());
                     return;
                 }
                 _ => {}

@@ -1,6 +1,6 @@
 //! Extracts the cause from Kustomize's errors, which are long chains with the cause at the end.
 
-use crate::redact::discreet;
+use crate::redact::{discreet, one_line};
 
 /// Kustomize's error for a kustomization with `helmCharts`.
 const ENABLE_HELM: &str = "must specify --enable-helm";
@@ -59,7 +59,7 @@ pub(super) fn words(text: &str) -> String {
     } else {
         text.to_owned()
     };
-    crate::manifest::output::shown(&message)
+    one_line(&message)
 }
 
 #[cfg(test)]

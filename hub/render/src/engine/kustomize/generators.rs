@@ -11,7 +11,7 @@ use hub_core::source::yaml::{Data, Node};
 use super::graph::Kustomization;
 use crate::engine::early_binding::Early;
 use crate::engine::input::{Files, resolve};
-use crate::engine::manifests::at_file;
+use crate::error::at_file;
 
 const GENERATORS: [&str; 2] = ["configMapGenerator", "secretGenerator"];
 
@@ -80,7 +80,8 @@ fn sources(kustomization: &Kustomization, generator: &Node) -> Vec<(String, bool
 /// The kustomization as JSON with its literals bound; `None` if nothing changed.
 fn literals(kustomization: &Kustomization, early: &Early<'_>) -> Result<Option<Arc<[u8]>>, Defect> {
     let before = kustomization.root.to_json();
-    let after = early.generators(&before).map_err(|why| at_file(&kustomization.path, format!("literals: {why}")))?;
+    let after =
+        early.generators(&before).map_err(|reason| at_file(&kustomization.path, format!("literals: {reason}")))?;
     Ok((before != after).then(|| Arc::from(after.to_string().into_bytes())))
 }
 
@@ -89,7 +90,7 @@ fn file(path: &str, is_env: bool, files: &Files, early: &Early<'_>) -> Result<Op
     // Missing files are left for Kustomize to report, and binary files have no variables.
     let Some(text) = files.get(path).filter(|bytes| early.may_be_in(bytes)) else { return Ok(None) };
     let Ok(text) = std::str::from_utf8(text) else { return Ok(None) };
-    let bound = early.text(text).map_err(|why| at_file(path, why))?;
+    let bound = early.text(text).map_err(|reason| at_file(path, reason))?;
     if is_env && bound.lines().count() != text.lines().count() {
         let message =
             "a variable's value has several lines, which would add keys to this env file; use `files` instead";

@@ -10,10 +10,10 @@ use serde_json::{Map, Value as Json};
 use super::graph;
 use crate::engine::helm;
 use crate::engine::input::{Files, Read, folder_digest, join, resolve};
-use crate::engine::manifests::{at_file, too_many_bytes};
-use crate::error::Unrendered;
+use crate::error::{Unrendered, at_file, too_many_bytes};
 use crate::exec::Runs;
 use crate::manifest::document::Placed;
+use crate::rendered::GeneratedValues;
 
 /// The folder, in a kustomization's own, with copies of the files that it names elsewhere.
 const COPIES: &str = ".drover-copies/";
@@ -61,7 +61,7 @@ pub(super) fn render_charts(
     input: &RenderInput,
     read: Read<'_>,
     notes: &mut Vec<Defect>,
-    generated: &mut crate::GeneratedValues,
+    generated: &mut GeneratedValues,
 ) -> Result<BTreeMap<String, String>, Unrendered> {
     let mut charts: BTreeMap<String, String> = BTreeMap::new();
     let version = runner.programs.kustomize_version().unwrap_or_default();
@@ -108,7 +108,7 @@ pub(super) fn rewrite(
         let mut after = before.clone();
         for field in PATH_FIELDS {
             visit(&mut after, field, &mut |text| {
-                let start = text.find('=').filter(|_| field.ends_with(".files")).map_or(0, |at| at + 1);
+                let start = text.find('=').filter(|_| field.ends_with(".files")).map_or(0, |offset| offset + 1);
                 if let Some(path) = local_path(input, &entry.folder, &text[start..], files) {
                     text.replace_range(start.., &path);
                 }

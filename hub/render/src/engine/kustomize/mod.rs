@@ -11,12 +11,12 @@ use proto_model::bind::is_flux;
 
 use crate::engine::early_binding::Early;
 use crate::engine::input::{self, Read};
-use crate::engine::manifests::at_file;
-use crate::error::Unrendered;
+use crate::engine::pipeline::{failed, not_laid_out};
+use crate::error::{Unrendered, at_file};
 use crate::exec::{Failure, Runs, Tool};
 use crate::manifest::document::Placed;
 use crate::manifest::output;
-use crate::render::{failed, not_laid_out};
+use crate::rendered::GeneratedValues;
 
 /// Renders the kustomization in `root` into objects.
 pub(crate) fn objects(
@@ -25,7 +25,7 @@ pub(crate) fn objects(
     root: &str,
     read: Read<'_>,
     notes: &mut Vec<Defect>,
-    generated: &mut crate::GeneratedValues,
+    generated: &mut GeneratedValues,
 ) -> Result<Vec<Placed>, Unrendered> {
     let mut files = input::collect(input, read, |_| true)?;
     let Some(file) = graph::file_of(&files, root) else {

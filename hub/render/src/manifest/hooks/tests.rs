@@ -8,8 +8,8 @@ use crate::manifest::document;
 fn mapped(text: &str) -> (Vec<Json>, Vec<String>, Vec<String>) {
     let mut defects = Vec::new();
     let Mapped { placed, notes } = map(document::read("a.yaml", text.as_bytes()).unwrap(), &mut defects);
-    let messages = |all: Vec<Defect>| all.into_iter().map(|one| one.message).collect();
-    (placed.iter().map(|one| one.node.to_json()).collect(), messages(notes), messages(defects))
+    let messages = |all: Vec<Defect>| all.into_iter().map(|item| item.message).collect();
+    (placed.iter().map(|item| item.node.to_json()).collect(), messages(notes), messages(defects))
 }
 
 fn object(kind: &str, annotations: &str) -> String {

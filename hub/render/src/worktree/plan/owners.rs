@@ -17,9 +17,9 @@ pub(super) struct Owners<'a> {
 impl<'a> Owners<'a> {
     pub(super) fn of(tree: &'a Offline) -> Self {
         let mut by_object: BTreeMap<Identity, Vec<(&str, RoaringBitmap)>> = BTreeMap::new();
-        for (full, identities, clusters) in tree.owned() {
+        for (bundle_name, identities, clusters) in tree.owned() {
             for identity in identities {
-                by_object.entry(identity).or_default().push((full, clusters.clone()));
+                by_object.entry(identity).or_default().push((bundle_name, clusters.clone()));
             }
         }
         let numbers = tree.clusters.iter().map(|cluster| (&*cluster.name, cluster.number)).collect();

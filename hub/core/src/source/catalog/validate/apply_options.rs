@@ -11,8 +11,8 @@ const IDENTITY: [&[&str]; 4] = [&["apiVersion"], &["kind"], &["metadata", "name"
 
 pub(super) fn check(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {
     findings.at_most("spec.ignore", item.spec.ignore.len(), limits::IGNORES_PER_BUNDLE_MAX);
-    for (at, ignore) in item.spec.ignore.iter().enumerate() {
-        ignored(ignore, &format!("spec.ignore.{at}"), findings);
+    for (index, ignore) in item.spec.ignore.iter().enumerate() {
+        ignored(ignore, &format!("spec.ignore.{index}"), findings);
     }
     if let Some(text) = &item.spec.service_account
         && let Err(message) = service_account(text, item.spec.namespace.as_deref())
@@ -44,14 +44,14 @@ fn ignored(ignore: &Ignore, path: &str, findings: &mut Findings<'_, BundleSpec>)
     if let Some(selector) = &target.label_selector {
         findings.selector(&format!("{path}.target.labelSelector"), selector);
     }
-    let at = format!("{path}.fields");
+    let index = format!("{path}.fields");
     if ignore.fields.is_empty() {
-        findings.defect(&at, "`fields` is empty; list the fields to ignore, such as /spec/replicas");
+        findings.defect(&index, "`fields` is empty; list the fields to ignore, such as /spec/replicas");
     }
-    findings.at_most(&at, ignore.fields.len(), limits::IGNORED_FIELDS_MAX);
+    findings.at_most(&index, ignore.fields.len(), limits::IGNORED_FIELDS_MAX);
     for (number, pointer) in ignore.fields.iter().enumerate() {
-        if let Err(why) = field(pointer) {
-            findings.defect(&format!("{at}.{number}"), why);
+        if let Err(reason) = field(pointer) {
+            findings.defect(&format!("{index}.{number}"), reason);
         }
     }
 }
@@ -62,19 +62,21 @@ fn field(pointer: &str) -> Result<(), String> {
     if pointer.len() > MAX {
         return Err(format!("the JSON pointer is longer than {MAX} bytes"));
     }
-    let bad = |why: &str| Err(format!("{pointer:?} {why}"));
+    let error = |reason: &str| Err(format!("{pointer:?} {reason}"));
     if pointer.is_empty() {
-        return bad("would ignore the whole object; remove the object from the bundle instead");
+        return error("would ignore the whole object; remove the object from the bundle instead");
     }
     let Some(rest) = pointer.strip_prefix('/') else {
-        return bad("is not a JSON pointer (RFC 6901); write it like /spec/replicas, with ~1 for a slash within a key");
+        return error(
+            "is not a JSON pointer (RFC 6901); write it like /spec/replicas, with ~1 for a slash within a key",
+        );
     };
     let steps: Vec<&str> = rest.split('/').collect();
     if steps.contains(&"") {
-        return bad("has an empty segment; write it like /spec/replicas");
+        return error("has an empty segment; write it like /spec/replicas");
     }
     if steps.iter().any(|step| step.replace("~0", "").replace("~1", "").contains('~')) {
-        return bad("has a ~ that is neither ~0 (for ~) nor ~1 (for /)");
+        return error("has a ~ that is neither ~0 (for ~) nor ~1 (for /)");
     }
     let covers = |identity_field: &&&[&str]| {
         steps.len() <= identity_field.len()
@@ -82,7 +84,7 @@ fn field(pointer: &str) -> Result<(), String> {
     };
     match IDENTITY.iter().find(covers) {
         Some(identity_field) => {
-            bad(&format!("would ignore /{}, which identifies the object; be more specific", identity_field.join("/")))
+            error(&format!("would ignore /{}, which identifies the object; be more specific", identity_field.join("/")))
         }
         None => Ok(()),
     }
@@ -90,9 +92,9 @@ fn field(pointer: &str) -> Result<(), String> {
 
 fn replaces(item: &Declared<BundleSpec>, findings: &mut Findings<'_, BundleSpec>) {
     findings.at_most("spec.replaces", item.spec.replaces.len(), limits::REPLACES_PER_BUNDLE_MAX);
-    for (at, old) in item.spec.replaces.iter().enumerate() {
+    for (index, old) in item.spec.replaces.iter().enumerate() {
         if let Err(error) = name::check_full_bundle(&full_name("x", old)) {
-            findings.defect(&format!("spec.replaces.{at}"), error.to_string());
+            findings.defect(&format!("spec.replaces.{index}"), error.to_string());
         }
     }
 }

@@ -2,14 +2,16 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use proto_model::{Digest, limits};
 
-use super::*;
-use crate::desired::wanted;
+use super::wanted;
+use crate::source::catalog::spec::May;
+use crate::source::catalog::{API_VERSION, Cache, Catalog, Parsed, Span, parse, parse_within};
 use crate::source::tree::{File, Mode, Snapshot};
 
 fn snapshot(files: &[(&str, &str)]) -> Snapshot {
@@ -141,8 +143,8 @@ fn invalid_source_keeps_last_valid_version() {
 #[test]
 fn reports_each_source_over_the_limit() {
     let mut text = String::new();
-    for at in 0..limits::SOURCES_MAX + 2 {
-        text += &document("Source", &format!("s{at:03}"), "{url: \"https://h/x\"}");
+    for index in 0..limits::SOURCES_MAX + 2 {
+        text += &document("Source", &format!("s{index:03}"), "{url: \"https://h/x\"}");
     }
     let parsed = parse(&snapshot(&[("drover.yaml", &text)]), "main", None, &mut Cache::default());
     assert_eq!(parsed.catalog.sources.len(), limits::SOURCES_MAX);
@@ -157,13 +159,13 @@ fn monorepo(bundles: usize, files: usize) -> Snapshot {
         let id = Digest::of(text.as_bytes()).to_string();
         all.insert(path, File { id, mode: Mode::Regular, bytes: Some(Arc::from(text.as_bytes())) });
     };
-    for at in 0..bundles {
+    for index in 0..bundles {
         let mut spec = "{targets: [{selector: {}}]".to_owned();
-        if let Some(before) = at.checked_sub(1) {
+        if let Some(before) = index.checked_sub(1) {
             let _ = write!(spec, ", dependsOn: [{{bundle: b{before:05}}}]");
         }
-        let folder = format!("apps/{:02}/b{at:05}", at % 100);
-        put(format!("{folder}/drover.yaml"), &document("Bundle", &format!("b{at:05}"), &(spec + "}")));
+        let folder = format!("apps/{:02}/b{index:05}", index % 100);
+        put(format!("{folder}/drover.yaml"), &document("Bundle", &format!("b{index:05}"), &(spec + "}")));
         (0..files).for_each(|file| put(format!("{folder}/deep/er/{file}.yaml"), "a: 1"));
     }
     Snapshot { commit: "c".into(), files: all, ..Snapshot::default() }
@@ -204,19 +206,19 @@ fn parsing_scales_linearly() {
 fn reports_large_cycle_and_many_unknown_dependencies_quickly() {
     let max = limits::BUNDLES_PER_SOURCE_MAX;
     let all = |on: &dyn Fn(usize) -> String| {
-        let documents = (0..max).map(|at| {
-            let spec = format!("{{dependsOn: [{{bundle: {}}}]}}", on(at));
-            (format!("b{at:05}/drover.yaml"), document("Bundle", &format!("b{at:05}"), &spec))
+        let documents = (0..max).map(|index| {
+            let spec = format!("{{dependsOn: [{{bundle: {}}}]}}", on(index));
+            (format!("b{index:05}/drover.yaml"), document("Bundle", &format!("b{index:05}"), &spec))
         });
         let files: Vec<(String, String)> = documents.collect();
         snapshot(&files.iter().map(|(path, text)| (&**path, &**text)).collect::<Vec<_>>())
     };
     let start = Instant::now();
-    let cycle = all(&|at| format!("b{:05}", (at + 1) % max));
+    let cycle = all(&|index| format!("b{:05}", (index + 1) % max));
     let parsed = parse(&cycle, "main", None, &mut Cache::default());
     assert_eq!((parsed.catalog.held.len(), parsed.defects.len()), (max, max));
     assert!(parsed.defects.iter().all(|defect| defect.message.len() < 500), "{}", parsed.defects[0]);
-    let misspelled = all(&|at| format!("c{at:05}"));
+    let misspelled = all(&|index| format!("c{index:05}"));
     let parsed = parse(&misspelled, "main", None, &mut Cache::default());
     assert_eq!((parsed.catalog.held.len(), parsed.defects.len()), (max, max));
     // Linear work takes seconds; quadratic work would take hours.
@@ -230,13 +232,33 @@ fn holds_bundles_over_the_scanned_path_limit() {
         let bytes = Some(Arc::from(text.as_bytes()));
         files.insert(path, File { id: Digest::of(text.as_bytes()).to_string(), mode: Mode::Regular, bytes });
     };
-    let documents: String = (0..25).map(|at| document("Bundle", &format!("b{at:02}"), "{}")).collect();
+    let documents: String = (0..25).map(|index| document("Bundle", &format!("b{index:02}"), "{}")).collect();
     put("drover.yaml".to_owned(), &documents);
-    (0..100_000).for_each(|at| put(format!("{:02}/{at}.yaml", at % 100), "a: 1"));
+    (0..100_000).for_each(|index| put(format!("{:02}/{index}.yaml", index % 100), "a: 1"));
     let snapshot = Snapshot { commit: "c".into(), files, ..Snapshot::default() };
     let parsed = parse(&snapshot, "main", None, &mut Cache::default());
     let wanted = wanted(&parsed.catalog, &snapshot, "1.33".into());
     assert_eq!((wanted.recipes.len(), wanted.held.len()), (20, 5), "{:?}", wanted.defects);
     let defect = &wanted.defects[0];
     assert!(defect.message.contains("2000000") && defect.line > 0 && defect.bundle.is_some(), "{defect}");
+}
+
+proptest::proptest! {
+    // A source can contain arbitrary bytes. They must never cause a panic.
+    #[test]
+    fn arbitrary_bytes_do_not_panic(
+        noise in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..60),
+        at in proptest::prelude::any::<proptest::sample::Index>(),
+        cut in 0usize..8,
+    ) {
+        let mut bytes = document("Bundle", "c1", "{variables: {a: 1.10, b: yes please, c: true}}").into_bytes();
+        let at = at.index(bytes.len());
+        let end = (at + cut).min(bytes.len());
+        bytes.splice(at..end, noise);
+        let file = File { id: "1".into(), mode: Mode::Regular, bytes: Some(bytes.into()) };
+        let files = [("drover.yaml".to_owned(), file)].into();
+        let snapshot = Snapshot { files, ..Snapshot::default() };
+        let parsed = parse(&snapshot, "main", None, &mut Cache::default());
+        let _ = wanted(&parsed.catalog, &snapshot, "1.33".into());
+    }
 }

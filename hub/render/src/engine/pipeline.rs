@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use hub_core::desired::{How, RenderInput};
 
-use crate::engine::manifests::{self, Rendered, at_file};
-use crate::engine::{helm, kustomize, patches};
-use crate::error::Unrendered;
+use crate::engine::{helm, kustomize, manifests, patches};
+use crate::error::{Unrendered, at_file, held};
 use crate::exec::{Failure, Programs, Runs, Tool};
 use crate::manifest::document::Placed;
+use crate::rendered::{GeneratedValues, Rendered};
 
 impl Programs {
     /// Renders one input. `read` returns the content of a file, or of a chart archive at `charts/<digest>.tgz`. Blocks
@@ -21,26 +21,26 @@ impl Programs {
     ) -> Result<Rendered, Unrendered> {
         let runner = Runs { programs: self, is_wanted };
         let (mut defects, mut notes) = (Vec::new(), Vec::new());
-        let mut generated = crate::GeneratedValues::default();
+        let mut generated = GeneratedValues::default();
         let rendered = match &input.how {
             How::Manifests => Ok(manifests::placed(input, &read, &mut defects)),
             How::Kustomize { root } => kustomize::objects(runner, input, root, &read, &mut notes, &mut generated),
             How::Helm(helm) => helm::objects(runner, input, helm, &read, &mut notes, &mut generated),
         };
-        let placed = rendered.and_then(|placed| {
+        let objects = rendered.and_then(|objects| {
             // Do not patch an incomplete set of objects.
             if input.patches.is_empty() || !defects.is_empty() {
-                return Ok(placed);
+                return Ok(objects);
             }
-            patches::apply(runner, input, placed)
+            patches::apply(runner, input, objects)
         });
-        match placed {
-            Ok(placed) => Ok(Rendered { generated, ..manifests::finish(input, placed, defects, notes)? }),
+        match objects {
+            Ok(objects) => Ok(Rendered { generated, ..manifests::finish(input, objects, defects, notes)? }),
             Err(error) => {
                 // One permanent defect makes the whole failure permanent.
                 let is_transient = error.passes && defects.is_empty();
                 defects.extend(error.defects);
-                Err(Unrendered { defects: manifests::held(input, defects), passes: is_transient })
+                Err(Unrendered { defects: held(input, defects), passes: is_transient })
             }
         }
     }
@@ -65,6 +65,6 @@ pub(crate) fn not_laid_out(file: &str, tool: Tool, error: &std::io::Error) -> Un
 }
 
 /// Serializes manifests as a YAML stream.
-pub(crate) fn printed(placed: &[Placed]) -> String {
-    placed.iter().map(|manifest| format!("---\n{}\n", manifest.node.to_json())).collect()
+pub(crate) fn printed(objects: &[Placed]) -> String {
+    objects.iter().map(|manifest| format!("---\n{}\n", manifest.node.to_json())).collect()
 }

@@ -1,0 +1,27 @@
+//! The result of a successful rendering.
+
+use hub_core::desired::VariantMeta;
+use hub_core::source::catalog::Defect;
+use proto_model::{Object, Variant};
+
+#[derive(Clone, Debug)]
+pub struct Rendered {
+    pub variant: Variant,
+    /// In the variant's order.
+    pub objects: Vec<Object>,
+    pub meta: VariantMeta,
+    /// Warnings that do not hold the bundle, such as skipped chart tests.
+    pub notes: Vec<Defect>,
+    /// The values that the placeholders in `objects` had in this run.
+    pub generated: GeneratedValues,
+}
+
+/// The values of one run of Helm, by the number of their placeholder.
+#[derive(Clone, Default)]
+pub struct GeneratedValues(pub(crate) Vec<String>);
+
+impl std::fmt::Debug for GeneratedValues {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} generated values", self.0.len())
+    }
+}
