@@ -1,12 +1,12 @@
-//! The hub's own reading of a working tree, for `drover lint` and `drover render`: what is said
-//! here is what the hub would say of a commit with these files.
+//! Evaluates a working tree with the hub's own code, so that `drover lint`, `drover render` and `drover plan` report
+//! what the hub would for a commit with these files.
 
 mod duplicate_owners;
 mod fetch_base;
 mod ignored;
 pub mod lock;
 pub mod plan;
-mod role;
+mod source_role;
 mod tree;
 mod variable_notes;
 
@@ -28,90 +28,67 @@ use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
 use serde_json::Value as Json;
 
-use crate::engine::manifests::Rendered;
 use crate::parallel::side_by_side;
+use crate::rendered::Rendered;
 use crate::renderer::Renderer;
-pub use role::{Role, RoleError, SOURCE};
+pub use source_role::{Role, RoleError, SOURCE};
 pub use tree::TreeError;
 
-/// What counts for a working tree: it lies on this machine.
+/// A working tree is local, so it may use charts on this machine.
 fn rules(renderer: &Renderer) -> Rules<'_> {
     Rules { kube_version: &renderer.kube_version, is_local: true }
 }
 
-/// A working tree as the hub would read it. Its clusters are those that it declares, or the root
-/// whose source it is, without the labels that tokens would add; and those that its role names beside.
+/// A working tree as the hub would read it. Its clusters are those declared in the root source, without the labels that
+/// join tokens would add, plus any that its role lists as joined.
 #[derive(Debug)]
 pub struct Offline {
     role: Role,
     catalog: Catalog,
     wanted: Wanted,
     clusters: Vec<ClusterFacts>,
-    /// By full name of the bundle and digest of the variant.
+    /// By the bundle's full name and the variant's digest.
     rendered: BTreeMap<String, BTreeMap<Digest, Rendered>>,
     goals: Goals,
     defects: BTreeSet<Defect>,
-    /// Whether every declaration could be read.
+    /// Whether all declarations were valid.
     is_whole: bool,
 }
 
-/// Why a bundle cannot be shown for a cluster.
+/// Why a bundle cannot be rendered for a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum OfflineError {
-    /// The tree cannot be read.
     #[error(transparent)]
     Tree(#[from] TreeError),
-    /// There is no such cluster or bundle here.
+    /// The cluster or bundle does not exist.
     #[error("{0}")]
     Unknown(String),
-    /// Something is wrong with the bundle.
     #[error("bundle {bundle} is held: {why}")]
-    Held {
-        /// Full name of the bundle.
-        bundle: String,
-        /// What is wrong.
-        why: String,
-        /// All that is wrong with it.
-        defects: Vec<Defect>,
-    },
-    /// No target of the bundle matches the cluster.
+    Held { bundle: String, why: String, defects: Vec<Defect> },
     #[error("bundle {bundle} has no target that matches cluster {cluster}")]
-    NotDeployed {
-        /// Full name of the bundle.
-        bundle: String,
-        /// Name of the cluster.
-        cluster: String,
-    },
-    /// A variable has no value that fits.
+    NotDeployed { bundle: String, cluster: String },
+    /// A variable is missing or has an invalid value.
     #[error(transparent)]
     Bind(#[from] BindError),
 }
 
 impl Offline {
-    /// Reads the tree below a folder, and all that follows from it. Nothing is written.
-    ///
-    /// # Errors
-    /// The folder cannot be read, or has more than `limits::TREE_PATHS_MAX` files.
+    /// Reads and renders the tree in a folder, without writing anything.
     pub fn load(path: &Path, role: &Role, renderer: &Renderer) -> Result<Self, TreeError> {
         let snapshot = Self::read(path, role, None, renderer)?;
-        let mut offline = Self::after(&snapshot, role, None, renderer);
-        offline.defects.extend(ignored::notes(path, &offline.catalog, &offline.wanted, &snapshot));
-        Ok(offline)
+        let mut worktree = Self::after(&snapshot, role, None, renderer);
+        worktree.defects.extend(ignored::notes(path, &worktree.catalog, &worktree.wanted, &snapshot));
+        Ok(worktree)
     }
 
-    /// The same with nothing rendered but one bundle, for whoever asks for no other.
-    ///
-    /// # Errors
-    /// Those of [`Offline::load`].
+    /// Like [`Self::load`], but renders only one bundle.
     pub fn load_one(path: &Path, role: &Role, bundle: &str, renderer: &Renderer) -> Result<Self, TreeError> {
         let snapshot = Self::read(path, role, None, renderer)?;
         Ok(Self::of(&snapshot, role, None, Some(&full_name(&role.source, bundle)), renderer))
     }
 
-    /// The same where a hub has read another state before: of what is defective now it keeps the last good form.
-    ///
-    /// # Errors
-    /// Those of [`Offline::load`].
+    /// Like [`Self::load`], but takes the last valid version of invalid declarations from `last`, as a running hub
+    /// would.
     pub fn load_after(
         path: &Path,
         role: &Role,
@@ -122,7 +99,7 @@ impl Offline {
         Ok(Self::after(&snapshot, role, last, renderer))
     }
 
-    /// The tree, with the content of all files that are asked for.
+    /// Reads the tree, with the content of every file that rendering needs.
     fn read(path: &Path, role: &Role, last: Option<&Catalog>, renderer: &Renderer) -> Result<Snapshot, TreeError> {
         let mut snapshot = tree::paths(path)?;
         let declarations: BTreeSet<String> =
@@ -137,8 +114,8 @@ impl Offline {
         }
     }
 
-    /// The files of which the content is needed and was not asked for yet. Once there are none,
-    /// [`Offline::after`] sees everything.
+    /// The files whose content is needed and has not been requested yet. Once there are none, the snapshot is ready for
+    /// [`Self::from_snapshot`].
     #[must_use]
     pub fn asks(snapshot: &Snapshot, role: &Role, last: Option<&Catalog>, renderer: &Renderer) -> BTreeSet<String> {
         let parsed = parse_within(snapshot, &role.source, role.may.as_ref(), last, &mut Cache::default());
@@ -151,8 +128,7 @@ impl Offline {
         files.filter(|path| !snapshot.asked.contains(*path)).cloned().collect()
     }
 
-    /// What follows from a snapshot of which all files were read that are asked for, where `last`
-    /// was the catalog before.
+    /// Evaluates a snapshot that has the content of all needed files. `last` is the previous catalog.
     #[must_use]
     pub fn after(snapshot: &Snapshot, role: &Role, last: Option<&Catalog>, renderer: &Renderer) -> Self {
         Self::of(snapshot, role, last, None, renderer)
@@ -168,7 +144,7 @@ impl Offline {
             .zip(role.clusters(&parsed.catalog))
             .map(|(number, (name, labels))| ClusterFacts { number, name, labels })
             .collect();
-        let mut offline = Self {
+        let mut worktree = Self {
             role: role.clone(),
             catalog: parsed.catalog,
             wanted,
@@ -178,15 +154,15 @@ impl Offline {
             defects,
             is_whole,
         };
-        offline.render_all(snapshot, only, renderer);
-        if offline.clusters.is_empty() {
-            let forbidden = forbidden(&offline.catalog, &offline.metas());
-            offline.defects.extend(forbidden);
+        worktree.render_all(snapshot, only, renderer);
+        if worktree.clusters.is_empty() {
+            let forbidden = forbidden(&worktree.catalog, &worktree.metas());
+            worktree.defects.extend(forbidden);
         }
-        offline
+        worktree
     }
 
-    /// Renders whatever the goals miss, or of one bundle alone, until they miss nothing of it.
+    /// Renders the missing inputs of all bundles, or of `only`, until none are left.
     fn render_all(&mut self, snapshot: &Snapshot, only: Option<&str>, renderer: &Renderer) {
         let mut renderings = Renderings { is_preview: true, ..Renderings::default() };
         let tools = renderer.tools();
@@ -195,26 +171,26 @@ impl Offline {
             let (catalog, wanted, clusters) = (&self.catalog, &self.wanted, &*self.clusters);
             let inputs = Inputs { catalog, common: &common, wanted, clusters, renderings: &renderings, tools: &tools };
             let goals = goals(inputs, &Guard::default());
-            let is_asked = |input: &&RenderInput| only.is_none_or(|only| input.bundle == only);
-            let missing: Vec<&RenderInput> = goals.missing.iter().filter(is_asked).collect();
+            let is_selected = |input: &&RenderInput| only.is_none_or(|only| input.bundle == only);
+            let missing: Vec<&RenderInput> = goals.missing.iter().filter(is_selected).collect();
             if missing.is_empty() {
                 self.defects.extend(goals.defects.iter().cloned());
                 self.goals = goals;
                 return;
             }
-            let render = |at: usize| {
-                missing.get(at).map(|one| renderer.render(one, |path| snapshot.read(path).cloned(), &|| true))
+            let render = |index: usize| {
+                missing.get(index).map(|item| renderer.render(item, |path| snapshot.read(path).cloned(), &|| true))
             };
             let mut results = side_by_side(missing.len(), render);
-            results.sort_by_key(|(at, _)| *at);
+            results.sort_by_key(|(index, _)| *index);
             for (input, (_, result)) in missing.into_iter().zip(results) {
                 match result {
                     None => {}
-                    Some(Ok(one)) => {
-                        self.defects.extend(one.notes.iter().cloned());
-                        let (variant, meta) = (one.variant.digest(), one.meta.clone().into());
+                    Some(Ok(item)) => {
+                        self.defects.extend(item.notes.iter().cloned());
+                        let (variant, meta) = (item.variant.digest(), item.meta.clone().into());
                         renderings.done.insert(input.digest, Rendering { variant, meta });
-                        self.rendered.entry(input.bundle.clone()).or_default().insert(variant, one);
+                        self.rendered.entry(input.bundle.clone()).or_default().insert(variant, item);
                     }
                     Some(Err(found)) => {
                         renderings.failed.insert(input.digest);
@@ -225,57 +201,59 @@ impl Offline {
         }
     }
 
-    /// What the clusters are given: by the root first.
+    /// The shared declarations, with those of the root source first.
     fn common(&self) -> Common<'_> {
         Common::of(self.role.root.as_deref().into_iter().chain([&self.catalog]))
     }
 
-    /// All that is wrong with the tree, and what is worth knowing, by file and line.
+    /// All defects and notes, sorted by file and line.
     #[must_use]
     pub fn lint(&self) -> Vec<Defect> {
-        let mut found = self.defects.clone();
-        self.unused_clusters(&mut found);
-        found.extend(unused(&self.catalog, &self.metas()));
-        self.owned_twice(&mut found);
-        self.paces(&mut found);
-        self.crowded(&mut found);
-        self.variable_notes(&mut found);
-        for (full, item) in &self.catalog.bundles {
+        let mut defects = self.defects.clone();
+        self.unused_clusters(&mut defects);
+        defects.extend(unused(&self.catalog, &self.metas()));
+        self.owned_twice(&mut defects);
+        self.paces(&mut defects);
+        self.crowded(&mut defects);
+        self.variable_notes(&mut defects);
+        for (full_path, item) in &self.catalog.bundles {
             let note = |path: &str, message: &str| item.defect(path, message).as_note();
-            if let Some(goal) = self.goals.bundles.get(full)
+            if let Some(goal) = self.goals.bundles.get(full_path)
                 && goal.pairs.is_empty()
                 && !self.clusters.is_empty()
             {
-                found.insert(note("spec.targets", "no declared cluster is matched by any target"));
+                defects.insert(note("spec.targets", "no target of this bundle matches a declared cluster; check the selectors against the clusters' labels"));
             }
-            if self.wanted.recipes.get(full).is_some_and(Recipe::is_without_files) {
-                found.insert(note("spec.include", "no file of the bundle's path is a manifest"));
+            if self.wanted.recipes.get(full_path).is_some_and(Recipe::is_without_files) {
+                defects
+                    .insert(note("spec.include", "the bundle has no manifests; check its path, include and exclude"));
             }
-            if self.rendered.contains_key(full) {
-                let used = self.used(full);
-                let cluster = |name: &str| used.iter().any(|one| one.starts_with(&format!("{name}.")));
+            if self.rendered.contains_key(full_path) {
+                let used = self.used(full_path);
+                let cluster = |name: &str| used.iter().any(|entry| entry.starts_with(&format!("{name}.")));
                 for name in item.spec.variables.keys() {
                     if !(used.contains(&**name) || name == "cluster" && cluster(name)) {
-                        let message = format!("variable {name} is bound and no object uses it");
-                        found.insert(note(&format!("spec.variables.{name}"), &message));
+                        let message = format!("variable {name} is listed but no object uses it");
+                        defects.insert(note(&format!("spec.variables.{name}"), &message));
                     }
                 }
             }
         }
-        found.into_iter().collect()
+        defects.into_iter().collect()
     }
 
-    fn crowded(&self, found: &mut BTreeSet<Defect>) {
+    fn crowded(&self, defects: &mut BTreeSet<Defect>) {
         let max = limits::BUNDLES_PER_CLUSTER_MAX;
-        let message = format!("a cluster that it selects would run more than {max} bundles; select fewer clusters");
+        let message =
+            format!("a cluster that this bundle targets would run more than {max} bundles; target fewer clusters");
         for name in publish::crowded(&Fleet::new("lint"), &self.goals) {
-            found.extend(
+            defects.extend(
                 self.catalog.bundles.get(&name).map(|item| item.defect("spec.targets", &message).holding(&name)),
             );
         }
     }
 
-    fn unused_clusters(&self, found: &mut BTreeSet<Defect>) {
+    fn unused_clusters(&self, defects: &mut BTreeSet<Defect>) {
         // A held bundle may be the one that matches.
         if !self.goals.held.is_empty() {
             return;
@@ -284,63 +262,58 @@ impl Offline {
         let used: BTreeSet<u32> = goals.flat_map(|(_, clusters)| clusters).collect();
         for cluster in self.clusters.iter().filter(|cluster| !used.contains(&cluster.number)) {
             if let Some(item) = self.catalog.clusters.get(&cluster.name) {
-                found.insert(item.defect("", "no bundle has a target that matches it").as_note());
+                defects.insert(item.defect("", "no bundle targets this cluster").as_note());
             }
         }
     }
 
-    /// What is worth knowing of how changes will reach the clusters, by the policies that bundles name.
-    fn paces(&self, found: &mut BTreeSet<Defect>) {
+    /// Notes on how each bundle's rollout policy applies to its clusters.
+    fn paces(&self, defects: &mut BTreeSet<Defect>) {
         let fleet = self.role.fleet(&self.catalog);
         let maintenance =
             |name: &str| fleet.clusters.get(name).map(|item| &item.spec.maintenance[..]).unwrap_or_default();
-        for (full, goal) in &self.goals.bundles {
-            let policy = self.catalog.bundles.get(full).and_then(|item| self.catalog.policy_of(item));
+        for (full_path, goal) in &self.goals.bundles {
+            let policy = self.catalog.bundles.get(full_path).and_then(|item| self.catalog.policy_of(item));
             let clusters: RoaringBitmap = goal.pairs.iter().flat_map(|(_, clusters)| clusters).collect();
             let Some(policy) = policy.filter(|_| !clusters.is_empty()) else { continue };
-            let clusters = self.clusters.iter().filter(|one| clusters.contains(one.number));
-            let clusters = clusters.map(|one| Candidate {
-                number: one.number,
-                name: &one.name,
-                labels: &one.labels,
+            let clusters = self.clusters.iter().filter(|entry| clusters.contains(entry.number));
+            let clusters = clusters.map(|entry| Candidate {
+                number: entry.number,
+                name: &entry.name,
+                labels: &entry.labels,
                 is_aside: false,
             });
             let notes = rollout::notes(&policy.spec, &clusters.collect::<Vec<_>>(), maintenance);
-            let own = full.strip_prefix(&format!("{}/", self.role.source)).unwrap_or(full);
-            found.extend(
+            let own = full_path.strip_prefix(&format!("{}/", self.role.source)).unwrap_or(full_path);
+            defects.extend(
                 notes
                     .into_iter()
-                    .map(|(path, message)| policy.defect(&path, format!("for bundle {own}, {message}")).as_note()),
+                    .map(|(path, message)| policy.defect(&path, format!("bundle {own}: {message}")).as_note()),
             );
         }
     }
 
-    /// What can be told of all renderings, by full name of the bundle.
+    /// The metadata of all renderings, by the bundle's full name.
     fn metas(&self) -> BTreeMap<&str, Vec<&VariantMeta>> {
         let metas = self.rendered.iter();
-        metas.map(|(full, all)| (full.as_str(), all.values().map(|one| &one.meta).collect())).collect()
+        metas.map(|(full_path, all)| (full_path.as_str(), all.values().map(|item| &item.meta).collect())).collect()
     }
 
-    /// The objects that a cluster would get of a bundle, bound, in the order of the variant.
-    ///
-    /// # Errors
-    /// There is no such bundle or cluster, the bundle is not deployed there, or something is wrong
-    /// with it.
+    /// The objects that a cluster would get from a bundle, with variables substituted, in the variant's order.
     pub fn render(&self, bundle: &str, cluster: &str) -> Result<Vec<Json>, OfflineError> {
-        let full = full_name(&self.role.source, bundle);
+        let full_path = full_name(&self.role.source, bundle);
         let cluster = self.cluster(cluster)?;
-        self.check_good(&full)?;
-        let not_deployed = || OfflineError::NotDeployed { bundle: full.clone(), cluster: cluster.name.clone() };
-        let goal = self.goals.bundles.get(&full).ok_or_else(not_deployed)?;
+        self.check_good(&full_path)?;
+        let not_deployed = || OfflineError::NotDeployed { bundle: full_path.clone(), cluster: cluster.name.clone() };
+        let goal = self.goals.bundles.get(&full_path).ok_or_else(not_deployed)?;
         let (content, _) =
             goal.pairs.iter().find(|(_, clusters)| clusters.contains(cluster.number)).ok_or_else(not_deployed)?;
-        self.bound(&full, content)
+        self.bound(&full_path, content)
     }
 
-    /// The objects of what a cluster should run of a bundle, bound.
-    fn bound(&self, full: &str, content: &PairContent) -> Result<Vec<Json>, OfflineError> {
-        let unknown = || OfflineError::Unknown(format!("bundle {full} is not rendered"));
-        let rendered = self.rendered(full, &content.variant).ok_or_else(unknown)?;
+    fn bound(&self, full_path: &str, content: &PairContent) -> Result<Vec<Json>, OfflineError> {
+        let unknown = || OfflineError::Unknown(format!("bundle {full_path} is not rendered"));
+        let rendered = self.rendered(full_path, &content.variant).ok_or_else(unknown)?;
         let (mut objects, mut changed) = (Vec::new(), Vec::new());
         for object in &rendered.objects {
             let manifest = object.manifest();
@@ -354,69 +327,62 @@ impl Offline {
         Ok(objects)
     }
 
-    /// Where the value of each variable of a bundle comes from in a cluster; `None` for a name
-    /// that nothing gives a value.
-    ///
-    /// # Errors
-    /// There is no such bundle or cluster.
+    /// The value and origin of each of a bundle's variables in a cluster; `None` for one without a value.
     pub fn variables(&self, bundle: &str, cluster: &str) -> Result<BTreeMap<String, Option<Resolved>>, OfflineError> {
-        let full = full_name(&self.role.source, bundle);
+        let full_path = full_name(&self.role.source, bundle);
         let cluster = self.cluster(cluster)?;
-        let Some(item) = self.catalog.bundles.get(&full) else {
-            return Err(self.no_bundle(&full));
+        let Some(item) = self.catalog.bundles.get(&full_path) else {
+            return Err(self.no_bundle(&full_path));
         };
-        let index: Index = self.clusters.iter().map(|one| (one.number, &one.labels)).collect();
+        let index: Index = self.clusters.iter().map(|entry| (entry.number, &entry.labels)).collect();
         let common = self.common();
         let layers: Layers<'_> = layers(&common, item, &index);
         let mut names: BTreeSet<&str> = item.spec.variables.keys().map(String::as_str).collect();
         if names.remove("cluster") {
-            names.extend(self.used(&full).into_iter().filter(|name| name.starts_with("cluster.")));
+            names.extend(self.used(&full_path).into_iter().filter(|name| name.starts_with("cluster.")));
         }
         Ok(names.into_iter().map(|name| (name.to_owned(), layers.resolve(name, cluster))).collect())
     }
 
-    /// Whether every declaration could be read, so that what none names is named by none.
+    /// Whether all declarations were valid, so that anything missing from the catalog is really undeclared.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.is_whole
     }
 
-    /// The catalog.
     #[must_use]
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
-    /// The goals of the declared clusters.
     #[must_use]
     pub fn goals(&self) -> &Goals {
         &self.goals
     }
 
-    /// The declared clusters, by number.
     #[must_use]
     pub fn clusters(&self) -> &[ClusterFacts] {
         &self.clusters
     }
 
-    /// What a bundle, by full name, is rendered from; `None` where that cannot be told.
+    /// A bundle's recipe, by its full name; `None` if the bundle is held or unknown.
     #[must_use]
     pub fn recipe(&self, bundle: &str) -> Option<&Recipe> {
         self.wanted.recipes.get(bundle)
     }
 
-    /// One of the variants of a bundle, by its full name.
+    /// A variant of a bundle, by the bundle's full name.
     #[must_use]
     pub fn rendered(&self, bundle: &str, variant: &Digest) -> Option<&Rendered> {
         let checked = self.goals.bundles.get(bundle).and_then(|goal| goal.checked.get(variant));
         self.rendered.get(bundle)?.get(checked.map_or(variant, |checked| &checked.rendered))
     }
 
-    /// The variables that a bundle uses, in its renderings and before them.
-    fn used(&self, full: &str) -> BTreeSet<&str> {
-        let late = self.rendered.get(full).into_iter().flat_map(BTreeMap::values);
-        let early = self.wanted.recipes.get(full).into_iter().flat_map(Recipe::early_names);
-        late.flat_map(|one| one.meta.used()).chain(early).collect()
+    /// The variables that a bundle uses, whether bound early or late.
+    fn used(&self, full_path: &str) -> BTreeSet<&str> {
+        let late = self.rendered.get(full_path).into_iter().flat_map(BTreeMap::values);
+        let early = self.wanted.recipes.get(full_path).into_iter().flat_map(Recipe::early_names);
+        late.flat_map(|item| item.meta.used()).chain(early).collect()
     }
 
     fn cluster(&self, name: &str) -> Result<&ClusterFacts, OfflineError> {
@@ -426,20 +392,20 @@ impl Offline {
         })
     }
 
-    fn check_good(&self, full: &str) -> Result<(), OfflineError> {
-        if let Some(why) = self.goals.held.get(full) {
-            let of_it = |defect: &&Defect| defect.bundle.as_deref() == Some(full);
-            let defects = self.defects.iter().filter(of_it).cloned().collect();
-            return Err(OfflineError::Held { bundle: full.into(), why: why.clone(), defects });
+    fn check_good(&self, full_path: &str) -> Result<(), OfflineError> {
+        if let Some(reason) = self.goals.held.get(full_path) {
+            let is_own = |defect: &&Defect| defect.bundle.as_deref() == Some(full_path);
+            let defects = self.defects.iter().filter(is_own).cloned().collect();
+            return Err(OfflineError::Held { bundle: full_path.into(), why: reason.clone(), defects });
         }
-        if self.wanted.recipes.contains_key(full) { Ok(()) } else { Err(self.no_bundle(full)) }
+        if self.wanted.recipes.contains_key(full_path) { Ok(()) } else { Err(self.no_bundle(full_path)) }
     }
 
-    fn no_bundle(&self, full: &str) -> OfflineError {
+    fn no_bundle(&self, full_path: &str) -> OfflineError {
         let names = self.catalog.bundles.keys().chain(self.catalog.held.keys());
         let known: Vec<&str> =
             names.filter_map(|name| name.strip_prefix(&*self.role.source)?.strip_prefix('/')).collect();
-        let own = full.strip_prefix(&format!("{}/", self.role.source)).unwrap_or(full);
+        let own = full_path.strip_prefix(&format!("{}/", self.role.source)).unwrap_or(full_path);
         OfflineError::Unknown(unknown("bundle", own, &known))
     }
 }

@@ -1,8 +1,11 @@
-//! Values that a chart generates: passwords, keys, certificates and timestamps.
+//! Handles values that a chart generates: passwords, keys, certificates and timestamps.
 //!
-//! A chart is rendered twice, and [`mask`] replaces what differs with numbered placeholders. The result is a *template*: it is the
-//! same for every run, so `lint` and `plan` use it, and it is never assigned. [`instantiate`] fills a template for one cluster, with
-//! the values of that cluster's previous variant. Helm runs again only for values that the cluster does not have yet.
+//! A chart is rendered twice, and [`mask`] replaces the differences with numbered placeholders. The result is a
+//! *template*. It is the same for every run, so `lint` and `plan` use it. [`instantiate`] fills a template for one
+//! cluster with the values of that cluster's previous variant. Helm runs again only for values that the cluster does
+//! not have yet.
+//!
+//! **Invariant:** a template is never assigned; each cluster gets a filled copy.
 
 mod fill;
 mod mask;
@@ -21,19 +24,6 @@ const CERTIFICATE: &str = "drover-certificate-";
 const CHECKSUM: &str = "drover-checksum";
 const NUMBER_DIGITS: usize = 4;
 
-/// Changing this annotation on an object replaces the bundle's generated certificates.
-pub(crate) const CERTIFICATE_REVISION: &str = "drover.dev/certificate-revision";
-
-/// The values of one run of Helm, by the number of their placeholder.
-#[derive(Clone, Default)]
-pub struct Values(Vec<String>);
-
-impl std::fmt::Debug for Values {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} generated values", self.0.len())
-    }
-}
-
 /// The text of a string field. Base64 is decoded, so that a password is recognised wherever it appears.
 struct Text {
     plain: String,
@@ -47,7 +37,7 @@ impl Text {
         Self { is_base64: decoded.is_some(), plain: decoded.unwrap_or_else(|| stored.to_owned()) }
     }
 
-    /// Other text in the same encoding.
+    /// Encodes `plain` in the same way as this field.
     fn encode(&self, plain: String) -> String {
         if self.is_base64 { STANDARD.encode(plain) } else { plain }
     }

@@ -1,4 +1,4 @@
-//! Masking and filling, with a function in place of the chart.
+//! Tests masking and filling, with a function in place of the chart.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use hub_core::desired::RenderInput;
@@ -8,16 +8,18 @@ use serde_json::{Value as Json, json};
 
 use super::*;
 use crate::manifest::document::{self, Placed};
+use crate::manifest::validate::CERTIFICATE_REVISION;
+use crate::rendered::GeneratedValues;
 
 fn placed(manifests: &[Json]) -> Vec<Placed> {
-    manifests.iter().flat_map(|one| document::read("chart.yaml", one.to_string().as_bytes()).unwrap()).collect()
+    manifests.iter().flat_map(|item| document::read("chart.yaml", item.to_string().as_bytes()).unwrap()).collect()
 }
 
-fn template(chart: impl Fn(&str) -> Vec<Json>, random: &str) -> (Vec<Object>, Values) {
+fn template(chart: impl Fn(&str) -> Vec<Json>, random: &str) -> (Vec<Object>, GeneratedValues) {
     let mut first = placed(&chart(random));
-    let mut values = Values::default();
+    let mut values = GeneratedValues::default();
     mask(&mut first, &placed(&chart("ZZotherZZ")), &mut values).unwrap();
-    (first.iter().map(|one| Object::new(&one.node.to_json()).unwrap()).collect(), values)
+    (first.iter().map(|item| Object::new(&item.node.to_json()).unwrap()).collect(), values)
 }
 
 /// The filled objects, and whether Helm had to run for them.
@@ -46,7 +48,7 @@ fn database(host: &str) -> impl Fn(&str) -> Vec<Json> {
 }
 
 #[test]
-fn a_password_is_kept_while_the_text_around_it_changes() {
+fn keeps_password_when_surrounding_text_changes() {
     for password in ["firstPass1", "a b:c@\"d'e/é"] {
         let (first, _) = release(database("one"), password, &[]);
         assert_eq!(release(database("one"), "secondPass", &first), (first.clone(), false));
@@ -60,7 +62,7 @@ fn a_password_is_kept_while_the_text_around_it_changes() {
 }
 
 #[test]
-fn the_stored_annotations_keep_their_format() {
+fn stored_annotations_keep_their_format() {
     let annotations = &release(database("one"), "firstPass1", &[]).0[0].manifest()["metadata"]["annotations"];
     assert_eq!(annotations[KEEP_DATA], "password");
     assert_eq!(
@@ -70,7 +72,7 @@ fn the_stored_annotations_keep_their_format() {
 }
 
 #[test]
-fn a_new_copy_gets_the_kept_value_and_a_new_value_is_generated() {
+fn new_copy_reuses_value_and_new_value_is_generated() {
     let (first, _) = release(|random| vec![secret("a", json!({"password": random}))], "firstPass1", &[]);
     let more = |random: &str| {
         let token: String = random.chars().rev().collect();
@@ -99,18 +101,18 @@ fn certificates_are_kept_or_replaced_together() {
 }
 
 #[test]
-fn a_random_name_is_a_defect_except_on_a_hook() {
+fn rejects_random_name_except_on_hooks() {
     let named = |name: &str, annotations: &Json| {
         placed(&[json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "annotations": annotations}})])
     };
     let (plain, hook) = (json!({}), json!({"helm.sh/hook": "pre-install"}));
     assert!(
-        mask(&mut named("db-abc", &plain), &named("db-xyz", &plain), &mut Values::default())
+        mask(&mut named("db-abc", &plain), &named("db-xyz", &plain), &mut GeneratedValues::default())
             .unwrap_err()
             .message
             .contains("/metadata/name")
     );
     let mut first = named("db-abc", &hook);
-    mask(&mut first, &named("db-xyz", &hook), &mut Values::default()).unwrap();
+    mask(&mut first, &named("db-xyz", &hook), &mut GeneratedValues::default()).unwrap();
     assert_eq!(first[0].words(), "Pod db-run");
 }

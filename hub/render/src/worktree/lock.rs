@@ -17,10 +17,8 @@ use crate::engine::helm::version_of;
 use crate::engine::input::{Files, folder_digest, join};
 use crate::renderer::Renderer;
 
-/// The result of [`lock`].
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// All pins.
     pub lock: Lock,
     /// One line for each pin that was added, changed, restored or removed.
     pub changes: Vec<String>,
@@ -28,15 +26,13 @@ pub struct Outcome {
     pub is_partial: bool,
 }
 
-/// Pins the remote content of the source in a folder. With `update`, existing pins are resolved again.
-///
-/// # Errors
-/// A file cannot be read or written, or a fetch fails. Nothing is written until every fetch has succeeded.
+/// Pins the remote content of the source in a folder. With `update`, existing pins are resolved again. Nothing is
+/// written until every fetch has succeeded.
 pub fn lock(root: &Path, update: bool, renderer: &Renderer) -> Result<Outcome, String> {
     let path = root.join(LOCK_FILE);
     let mut snapshot = tree::paths(root).map_err(|error| error.to_string())?;
     let before = match fs::read(&path) {
-        Ok(bytes) => Lock::read(&bytes).map_err(|(line, why)| format!("{}:{line}: {why}", path.display()))?,
+        Ok(bytes) => Lock::read(&bytes).map_err(|(line, reason)| format!("{}:{line}: {reason}", path.display()))?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => Lock::default(),
         Err(error) => return Err(format!("{}: {error}", path.display())),
     };
@@ -86,11 +82,12 @@ impl Locker<'_> {
             if wanted.remotes.bases.len() > limits::REMOTE_BASES_MAX {
                 return Err(format!("the source has more than {} remote bases; split it", limits::REMOTE_BASES_MAX));
             }
-            for (origin, credentials) in wanted.remotes.charts.iter().filter(|(one, _)| so_far.digest(one).is_none()) {
+            for (origin, credentials) in wanted.remotes.charts.iter().filter(|(item, _)| so_far.digest(item).is_none())
+            {
                 self.pin_chart(origin, credentials.as_deref())?;
             }
             for url in wanted.remotes.bases.iter().filter(|url| !so_far.bases.contains_key(*url)) {
-                self.pin_base(url).map_err(|why| format!("base {url} cannot be pinned: {why}"))?;
+                self.pin_base(url).map_err(|reason| format!("base {url} cannot be pinned: {reason}"))?;
             }
             if self.outcome.lock == so_far {
                 return Ok(wanted);
@@ -112,9 +109,9 @@ impl Locker<'_> {
         let is_other = |version: &String| version.trim_start_matches('v') != origin.version.trim_start_matches('v');
         let (digest, resolved) = (Digest::of(&archive), version_of(&archive).filter(is_other));
         if old.map(|old| old.digest) != Some(digest) {
-            let word = if old.is_some() { "changed" } else { "pinned" };
+            let action = if old.is_some() { "changed" } else { "pinned" };
             let version = resolved.as_ref().map(|version| format!(" at {version}")).unwrap_or_default();
-            self.outcome.changes.push(format!("{word} {}{version} sha256:{digest}", origin.words()));
+            self.outcome.changes.push(format!("{action} {}{version} sha256:{digest}", origin.words()));
         }
         self.outcome.lock.charts.push(Locked { origin: origin.clone(), digest, resolved });
         Ok(())
@@ -134,8 +131,8 @@ impl Locker<'_> {
             return Err("its content has changed since it was pinned; run `drover lock --update` and review it".into());
         }
         if old != Some(&locked) || files != stored {
-            let word = old.map_or("pinned", |old| if *old == locked { "restored" } else { "changed" });
-            self.outcome.changes.push(format!("{word} base {url} {}", locked.digest));
+            let action = old.map_or("pinned", |old| if *old == locked { "restored" } else { "changed" });
+            self.outcome.changes.push(format!("{action} base {url} {}", locked.digest));
             self.folders.insert(base.folder.clone(), files.clone());
         }
         for (path, bytes) in files {
@@ -190,7 +187,7 @@ fn add_declared_charts(catalog: &Catalog, remotes: &mut Remotes) -> Result<(), S
     for item in catalog.bundles.values() {
         let Some(helm) = item.spec.render.as_ref().and_then(|render| render.helm.as_ref()) else { continue };
         let invalid =
-            |(field, why)| format!("{}:{}: {why}", item.file, item.line_of(&format!("spec.render.helm.{field}")));
+            |(field, reason)| format!("{}:{}: {reason}", item.file, item.line_of(&format!("spec.render.helm.{field}")));
         if let Some(origin) = Origin::of(helm).map_err(invalid)? {
             remotes.add_chart(origin, helm.credentials.clone());
         }

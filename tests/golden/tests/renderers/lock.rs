@@ -52,8 +52,8 @@ impl Fixture {
 
     fn depend_on(&self, versions: &[&str]) -> Result<()> {
         let mut chart = "apiVersion: v2\nname: app\nversion: 1.0.0\ndependencies:\n".to_owned();
-        for (at, version) in versions.iter().enumerate() {
-            chart += &format!("- {{name: inner, alias: d{at}, version: '{version}', repository: '{}'}}\n", self.url);
+        for (index, version) in versions.iter().enumerate() {
+            chart += &format!("- {{name: inner, alias: d{index}, version: '{version}', repository: '{}'}}\n", self.url);
         }
         write(&self.source, "app/Chart.yaml", &chart)
     }
@@ -78,7 +78,7 @@ pub(crate) fn pins_chart_dependencies() -> Result<()> {
     fixture.has("d1", "2.0.0")?;
     write(&fixture.served, "inner/values.yaml", "republished: true")?;
     fixture.publish("2.0.0")?;
-    check(&fixture.source, "defect has other bytes than drover.lock pins")?;
+    check(&fixture.source, "defect does not match the digest in drover.lock")?;
     write(&fixture.source, "app/Chart.yaml", "broken: [")?;
     ensure!(fixture.lock(false)?.is_empty(), "a syntax error must not drop pins");
     Ok(())
@@ -165,7 +165,7 @@ pub(crate) fn parses_base_urls() -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn a_hub_refuses_dependencies_on_its_own_machine() -> Result<()> {
+pub(crate) fn hub_rejects_loopback_dependencies() -> Result<()> {
     let fixture = Fixture::new()?;
     fixture.depend_on(&["1.0.0"])?;
     fixture.lock(false)?;

@@ -1,0 +1,224 @@
+//! Expands a recipe into render inputs: one for each combination of target, overrides and early variables that some
+//! cluster uses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::bind::check_value;
+use proto_model::{Digest, Variables, limits};
+use roaring::RoaringBitmap;
+use serde_json::json;
+
+use super::early_binding::Need;
+use super::goals::ClusterFacts;
+use super::input::{How, RENDERER_VERSION, RenderInput};
+use super::recipe::{Extra, Recipe, defaults};
+use super::sops;
+use super::variables::{Common, fill_optional, layers, needed_variables, optional_names};
+use crate::source::catalog::spec::BundleSpec;
+use crate::source::catalog::{Declared, Defect};
+use crate::source::selector::Index;
+
+/// The versions of Kustomize and Helm, which affect the output; `None` if a program is unavailable.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tools {
+    pub kustomize: Option<String>,
+    pub helm: Option<String>,
+}
+
+/// A render input and the clusters that use it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Combination {
+    pub input: RenderInput,
+    /// Empty if the bundle targets no cluster yet.
+    pub clusters: RoaringBitmap,
+}
+
+/// All clusters, indexed by label and by number.
+#[derive(Clone, Copy, Debug)]
+pub struct Clusters<'a> {
+    pub index: &'a Index,
+    pub by_number: &'a BTreeMap<u32, &'a ClusterFacts>,
+}
+
+/// Distinguishes renderings: the index of the engine input, the matching overrides and the early variables.
+type Shape = (usize, Vec<usize>, Variables);
+
+impl Recipe {
+    /// The renderings that these clusters need. A bundle without clusters is rendered once with its defaults, so that
+    /// its defects are still reported. Fails if an early variable is missing or invalid, or if there are too many
+    /// combinations.
+    pub fn combinations(
+        &self,
+        item: &Declared<BundleSpec>,
+        common: &Common<'_>,
+        clusters: Clusters<'_>,
+        tools: &Tools,
+    ) -> Result<Vec<Combination>, Vec<Defect>> {
+        let mut by_key: BTreeMap<Shape, RoaringBitmap> = BTreeMap::new();
+        let mut defects = Vec::new();
+        let layers = layers(common, item, clusters.index);
+        for ((engine_input, overrides), members) in self.groups(item, clusters.index) {
+            let needs = self.needs(engine_input, &overrides);
+            if needs.is_empty() {
+                by_key.insert((engine_input, overrides, Variables::default()), members);
+                continue;
+            }
+            let optional = optional_names(needs.iter().map(|need| (&*need.name, need.has_default)));
+            for cluster in members.iter().filter_map(|number| clusters.by_number.get(&number)) {
+                let names = needs.iter().map(|need| &*need.name);
+                let table = fill_optional(needed_variables(&layers, names, cluster), &optional);
+                if defects.len() < limits::DEFECTS_PER_BUNDLE_MAX {
+                    defects.extend(unfit(&table, &needs).map(|problem| {
+                        let message =
+                            format!("cluster {}: {problem}; the variable is needed at render time", cluster.name);
+                        item.defect("spec.variables", message)
+                    }));
+                }
+                by_key.entry((engine_input, overrides.clone(), table)).or_default().insert(cluster.number);
+            }
+        }
+        if by_key.len() > limits::RENDERINGS_PER_BUNDLE_MAX {
+            let (found, max) = (by_key.len(), limits::RENDERINGS_PER_BUNDLE_MAX);
+            let message = format!(
+                "the bundle's clusters need {found} different renderings, and the limit is {max}; use \
+                     variables in Helm values and Kustomize generators only where a template computes on them, \
+                     and leave the rest to be substituted in the cluster"
+            );
+            defects.push(item.defect("spec.variables", message));
+        }
+        if !defects.is_empty() {
+            return Err(defects);
+        }
+        if by_key.is_empty() {
+            let engine_input = self.targets.first().copied().unwrap_or_default();
+            let needs = self.needs(engine_input, &[]);
+            by_key
+                .extend(defaults(item, &needs).map(|table| ((engine_input, Vec::new(), table), RoaringBitmap::new())));
+        }
+        let combine = |(key, clusters)| Combination { input: self.input(key, tools), clusters };
+        let mut all: Vec<Combination> = by_key.into_iter().map(combine).collect();
+        for provider in &self.providers {
+            provider.add_to(&mut all, common, clusters, tools);
+        }
+        for entry in &mut all {
+            entry.input.digest = address(&entry.input);
+        }
+        Ok(all)
+    }
+
+    /// Groups clusters by engine input and by the overrides that affect their rendering.
+    fn groups(&self, item: &Declared<BundleSpec>, index: &Index) -> BTreeMap<(usize, Vec<usize>), RoaringBitmap> {
+        let mut groups: BTreeMap<(usize, Vec<usize>), RoaringBitmap> = BTreeMap::new();
+        let mut remaining = index.all().clone();
+        for (target, engine_input) in item.spec.targets.iter().zip(&self.targets) {
+            let members = index.select(&target.selector) & &remaining;
+            remaining -= &members;
+            if !members.is_empty() {
+                *groups.entry((*engine_input, Vec::new())).or_default() |= members;
+            }
+        }
+        for (position, override_spec) in item.spec.overrides.iter().enumerate() {
+            if self.extras.get(position).is_none_or(Extra::is_empty) {
+                continue;
+            }
+            let matched = index.select(&override_spec.selector);
+            let before = std::mem::take(&mut groups);
+            for ((engine_input, overrides), members) in before {
+                let (with, without) = (&members & &matched, &members - &matched);
+                if !with.is_empty() {
+                    let mut overrides = overrides.clone();
+                    overrides.push(position);
+                    *groups.entry((engine_input, overrides)).or_default() |= with;
+                }
+                if !without.is_empty() {
+                    *groups.entry((engine_input, overrides)).or_default() |= without;
+                }
+            }
+        }
+        groups
+    }
+
+    fn needs(&self, engine_input: usize, overrides: &[usize]) -> BTreeSet<Need> {
+        let mut needs = self.ways.get(engine_input).map(|engine_input| engine_input.needs.clone()).unwrap_or_default();
+        needs
+            .extend(overrides.iter().filter_map(|index| self.extras.get(*index)).flat_map(|extra| extra.needs.clone()));
+        needs
+    }
+
+    fn input(&self, (engine_input, overrides, early): Shape, tools: &Tools) -> RenderInput {
+        let engine_input = self.ways.get(engine_input).cloned().unwrap_or_default();
+        let overrides: Vec<_> = overrides.iter().filter_map(|index| self.extras.get(*index)).collect();
+        let mut how = engine_input.how;
+        if let How::Helm(helm) = &mut how {
+            helm.values.extend(overrides.iter().flat_map(|extra| extra.values.clone()));
+        }
+        let (mut files, mut additions) = (engine_input.files, engine_input.additions);
+        if matches!(how, How::Kustomize { .. }) {
+            for extra in &overrides {
+                files.extend(extra.files.iter().cloned());
+                additions.extend(&extra.additions);
+            }
+            files.sort_by(|a, b| a.path.cmp(&b.path));
+            files.dedup();
+        }
+        let mut patches = self.patches.clone();
+        patches.extend(overrides.iter().flat_map(|extra| extra.patches.clone()));
+        RenderInput {
+            digest: Digest::default(),
+            bundle: self.bundle.clone(),
+            path: self.path.clone(),
+            files,
+            settings: self.settings.clone(),
+            how,
+            patches,
+            early,
+            tools: tools.clone(),
+            instance: None,
+            additions,
+            providers: Vec::new(),
+        }
+    }
+}
+
+/// Describes each needed variable that is missing or invalid in `table`.
+fn unfit<'a>(table: &'a Variables, needs: &'a BTreeSet<Need>) -> impl Iterator<Item = String> + 'a {
+    needs.iter().filter_map(|need| match table.0.get(&need.name) {
+        None => Some(format!("variable {} has no value", need.name)),
+        Some(value) if sops::in_text(value.text()) => {
+            Some(format!("SOPS ciphertext is not decrypted, so variable {} has no plain value", need.name))
+        }
+        Some(value) => check_value(need.form, value).err().map(|error| format!("variable {} {error}", need.name)),
+    })
+}
+
+fn address(input: &RenderInput) -> Digest {
+    let RenderInput {
+        digest: _,
+        instance: _,
+        bundle: _,
+        path,
+        files,
+        settings,
+        how,
+        patches,
+        early,
+        tools,
+        additions,
+        providers,
+    } = input;
+    let how = match how {
+        How::Manifests => json!("manifests"),
+        How::Kustomize { root } => json!({"kustomize": root, "version": tools.kustomize}),
+        How::Helm(helm) => json!({"helm": helm, "version": tools.helm}),
+    };
+    let patched = (!patches.is_empty()).then_some(&tools.kustomize);
+    let patches: Vec<String> = patches.iter().map(|patch| patch.digest.to_string()).collect();
+    let inflated = (!additions.inflations.is_empty()).then_some(&tools.helm);
+    let providers: Vec<_> =
+        providers.iter().map(|item| (&item.bundle, item.input.as_ref().map(|input| input.digest))).collect();
+    let key = json!([how, settings, path, patches, patched, early.0, additions, inflated, providers]);
+    let head = [&b"rendering"[..], &RENDERER_VERSION.to_be_bytes()].map(<[u8]>::to_vec);
+    let key = key.to_string().into_bytes();
+    let files = files.iter().flat_map(|file| [file.path.as_bytes(), file.id.as_bytes()]);
+    Digest::of_parts(head.iter().map(Vec::as_slice).chain([&*key]).chain(files))
+}

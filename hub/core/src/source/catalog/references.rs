@@ -1,0 +1,144 @@
+//! Checks references between declarations: paths, policies and dependencies must exist, and replaced bundles must not.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::cycles::circles;
+use super::parse::directory;
+use super::{Catalog, Declared, Defect, full_name};
+use crate::source::catalog::spec::BundleSpec;
+use crate::source::yaml::unknown;
+
+/// Budget of name comparisons for "did you mean" suggestions, across all defects of a source. Each suggestion compares
+/// against every bundle.
+const NEAREST_LOOKS_MAX: usize = 1_000_000;
+
+/// Holds the bundles with invalid references, restoring their last valid version from `last`.
+pub(super) fn check(catalog: &mut Catalog, last: &Catalog, source: &str, defects: &mut BTreeSet<Defect>) {
+    let known: BTreeSet<&String> = catalog.bundles.keys().chain(catalog.held.keys()).collect();
+    let cyclic = circles(&catalog.bundles);
+    let successors = successors(catalog, last);
+    let mut held = Vec::new();
+    for (qualified_name, item) in &catalog.bundles {
+        if catalog.held.contains_key(qualified_name) {
+            continue;
+        }
+        let mut found = Vec::new();
+        path(item, &mut found);
+        found.extend(catalog.may.iter().flat_map(|may| may.check(item)));
+        policy(catalog, item, &mut found);
+        dependencies(item, source, &known, defects.len(), &mut found);
+        replaces(item, &known, &successors, &mut found);
+        if let Some(cycle) = cyclic.get(qualified_name) {
+            found.push(item.defect("spec.dependsOn", format!("dependency cycle: {cycle}")));
+        }
+        if let Some(first) = found.iter().find(|defect| !defect.note) {
+            held.push((qualified_name.clone(), format!("{}:{}: {}", first.file, first.line, first.message)));
+        }
+        defects.extend(found.into_iter().map(|defect| match defect.note {
+            true => defect,
+            false => defect.holding(qualified_name),
+        }));
+    }
+    for (qualified_name, reason) in held {
+        let dropped = match last.bundles.get(&qualified_name) {
+            Some(good) => catalog.bundles.insert(qualified_name.clone(), good.clone()),
+            None => catalog.bundles.remove(&qualified_name),
+        };
+        if let Some(dropped) = dropped
+            && let Some(directory) = directory(&dropped.file, &dropped.spec.path)
+        {
+            catalog.boundaries.insert(directory);
+        }
+        catalog.held.insert(qualified_name, reason);
+    }
+}
+
+fn path(item: &Declared<BundleSpec>, defects: &mut Vec<Defect>) {
+    if directory(&item.file, &item.spec.path).is_none() {
+        let message = format!("path {:?} is outside the source", item.spec.path);
+        defects.push(item.defect("spec.path", message));
+    }
+}
+
+fn policy(catalog: &Catalog, item: &Declared<BundleSpec>, defects: &mut Vec<Defect>) {
+    let Some(name) = &item.spec.rollout else {
+        return;
+    };
+    if catalog.policy_of(item).is_none() {
+        let known: Vec<&str> = catalog.policies.values().map(|item| &*item.name).collect();
+        defects.push(item.defect("spec.rollout", unknown("rollout policy", name, &known)));
+    }
+}
+
+/// Maps each replaced bundle to its successor, by full name. If several bundles claim one, the successor in `last`
+/// wins.
+fn successors(catalog: &Catalog, last: &Catalog) -> BTreeMap<String, String> {
+    let replaced = |item: &Declared<BundleSpec>| -> Vec<String> {
+        item.spec.replaces.iter().map(|old| full_name(&item.source, old)).collect()
+    };
+    let mut found: BTreeMap<String, (bool, &String)> = BTreeMap::new();
+    for (qualified_name, item) in &catalog.bundles {
+        let before = last.bundles.get(qualified_name).map(replaced).unwrap_or_default();
+        for old in replaced(item) {
+            let claim = (!before.contains(&old), qualified_name);
+            found.entry(old).and_modify(|first| *first = claim.min(*first)).or_insert(claim);
+        }
+    }
+    found.into_iter().map(|(old, (_, qualified_name))| (old, qualified_name.clone())).collect()
+}
+
+/// A bundle may only replace bundles of its own source that are no longer declared.
+fn replaces(
+    item: &Declared<BundleSpec>,
+    known: &BTreeSet<&String>,
+    successors: &BTreeMap<String, String>,
+    defects: &mut Vec<Defect>,
+) {
+    let (own, source) = (item.full_name(), format!("{}/", item.source));
+    for (index, old) in item.spec.replaces.iter().enumerate() {
+        let old = full_name(&item.source, old);
+        let field = format!("spec.replaces.{index}");
+        let message = if !old.starts_with(&source) {
+            format!("cannot replace {old}: it belongs to another source")
+        } else if old == own {
+            "a bundle cannot replace itself; list its former name in replaces".to_owned()
+        } else if known.contains(&old) {
+            format!("cannot replace bundle {old} while it is still declared; remove its declaration")
+        } else if let Some(other) = successors.get(&old).filter(|other| **other != own) {
+            format!("bundle {other} already replaces {old}; only one bundle can take over its objects")
+        } else {
+            continue;
+        };
+        defects.push(item.defect(&field, message));
+    }
+}
+
+fn dependencies(
+    item: &Declared<BundleSpec>,
+    source: &str,
+    known: &BTreeSet<&String>,
+    defects: usize,
+    found: &mut Vec<Defect>,
+) {
+    for (index, dependency) in item.spec.depends_on.iter().enumerate() {
+        let qualified_name = full_name(&item.source, &dependency.bundle);
+        if known.contains(&qualified_name) {
+            continue;
+        }
+        let field = format!("spec.dependsOn.{index}");
+        found.push(if qualified_name.starts_with(&format!("{source}/")) {
+            let own = known.iter().filter_map(|name| name.strip_prefix(source)?.strip_prefix('/'));
+            let message = match defects.saturating_mul(known.len()) < NEAREST_LOOKS_MAX {
+                true => unknown("bundle", &dependency.bundle, &own.collect::<Vec<_>>()),
+                false => format!("unknown bundle {:?}", dependency.bundle),
+            };
+            item.defect(&field, message)
+        } else {
+            // Another source may declare the bundle later.
+            let message = format!(
+                "dependency {qualified_name} is not declared in this source; clusters wait until its own source provides it"
+            );
+            item.defect(&field, message).as_note()
+        });
+    }
+}
