@@ -1,4 +1,4 @@
-//! Puts the example fleet into the binary, so that `drover up` has something to show wherever it runs.
+//! Embeds the example fleet in the binary, so that `drover up` works without a checkout.
 
 use std::error::Error;
 use std::fmt::Write as _;

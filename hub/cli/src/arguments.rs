@@ -1,4 +1,4 @@
-//! The command line as a whole: each verb has its own arguments beside its code.
+//! Defines the top-level command line and dispatches to the subcommands, which define their own arguments.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -12,18 +12,31 @@ use crate::context::{self, Context};
 use crate::{checkout, cluster, fleet, hub, rollout, source, up};
 
 const AFTER_HELP: &str = "\
-Data goes to stdout, everything else to stderr.
+Data goes to stdout; messages and errors go to stderr.
 
-Exit codes: 0 done; 1 refused, or not as it should be (defects, differences, not settled); 2 wrong arguments; \
-3 the hub cannot be reached; 4 this operator may not; 5 there is no such thing; \
-6 and 7 see `drover plan --exit-code`; 8 the spoke gave no answer.";
+Exit codes:
+  0  Success
+  1  The request was rejected, or a check failed (defects, differences, a failed rollout)
+  2  Invalid arguments
+  3  The hub is unreachable
+  4  Access denied
+  5  The cluster, bundle or source was not found
+  6  `plan --exit-code`: there are changes
+  7  `plan --exit-code`: the deletion guard would block a change
+  8  `diff`: the spoke is disconnected, declined the request or timed out
+
+Environment:
+  NO_COLOR         Disables colours
+  XDG_CONFIG_HOME  Replaces ~/.config in the default path of the context file
+  XDG_CACHE_HOME   Replaces ~/.cache in the path of the chart cache, ~/.cache/drover/charts";
 
 /// Manage a fleet of Kubernetes clusters from Git
 #[derive(Parser)]
 #[command(name = "drover", version, after_help = AFTER_HELP, arg_required_else_help = true)]
 pub struct Arguments {
-    /// Where the hub is and who you are; `hub init` writes it [default: context.json in ~/.config/drover]
-    // Any text is taken here: a variable that is set to nothing counts as not set.
+    /// Context file with the hub's addresses and your credentials, written by `drover hub init` [default:
+    /// ~/.config/drover/context.json]
+    // Parsed as an `OsString` so that an empty environment variable is accepted and treated as unset.
     #[arg(long, global = true, env = context::VARIABLE, hide_env_values = true, value_name = "FILE",
         value_parser = clap::builder::OsStringValueParser::new())]
     context: Option<OsString>,
@@ -33,54 +46,80 @@ pub struct Arguments {
 
 #[derive(Subcommand)]
 enum Verb {
-    /// Start a whole fleet on this machine: a hub, and a spoke for each cluster
+    /// Run a local fleet: a hub and one spoke per cluster
+    ///
+    /// Without --source it runs an example fleet. Clusters are simulated in memory unless you pass --kubeconfig. Every
+    /// process stops when this command exits.
     Up(up::Arguments),
-    /// Look for mistakes in a folder before it is merged
+    /// Check a working tree for defects
+    ///
+    /// Runs the same checks as the hub and prints one `FILE:LINE: defect|note: MESSAGE` line per finding. Exits 1 if there is a defect; notes do not affect the exit code.
     Lint(checkout::lint::Arguments),
-    /// Show the objects that a cluster would get of a bundle
+    /// Print the manifests that a bundle produces for a cluster
+    ///
+    /// Objects are printed in apply order, with the cluster's variables substituted.
     Render(checkout::render::Arguments),
-    /// Pin the charts that bundles take from elsewhere
+    /// Pin remote Helm charts and Kustomize bases in drover.lock
+    ///
+    /// Remote Kustomize bases are also copied into drover.vendor/. Commit both.
     Lock(checkout::lock::Arguments),
-    /// Show what a change would do to the fleet, before it is merged
+    /// Preview what a Git change would add, change and delete across the fleet
+    ///
+    /// Needs no hub, so it covers only the clusters that are declared in Git. Secret values are masked. Exits 1 if the
+    /// change introduces a defect.
     Plan(checkout::plan::Arguments),
-    /// Play through how a change would cross the fleet, before it is merged
+    /// Simulate how a change would roll out across the fleet
+    ///
+    /// Runs the hub's planner in virtual time, starting from a fleet that runs an older release of every bundle.
+    /// Approvals are granted automatically. Exits 1 if a rollout stops or is rolled back, or if the working tree has
+    /// defects.
     Simulate(checkout::simulate::Arguments),
-    /// Show every bundle in every cluster, worst first
+    /// Show the sync and health of every bundle in every cluster, worst first
     Status(fleet::status::Arguments),
-    /// List clusters, bundles, sources, tokens or what was done
+    /// List clusters, bundles, sources, join tokens or the audit log
     #[command(subcommand)]
     Get(fleet::get::What),
-    /// Say why a cluster, or one bundle in it, is not as Git says
+    /// Explain why a cluster, or one of its bundles, does not match Git
     Explain(fleet::explain::Arguments),
-    /// Show how a bundle is live in a cluster against what is bound, asked of its spoke now
+    /// Compare live objects with the desired state
+    ///
+    /// The cluster's spoke runs a server-side dry run and changes nothing. Lines with `-` are live values, lines with
+    /// `+` are desired values, and Secret values are masked. Exits 1 if anything differs or could not be checked, and 8
+    /// if the spoke does not answer.
     Diff(fleet::diff::Arguments),
-    /// Leave a bundle in a cluster, or a whole cluster, alone for a while
+    /// Temporarily stop all changes to a cluster, or to one bundle in it
+    ///
+    /// Until the suspension ends, new releases are not deployed and drift is not corrected.
     Suspend(fleet::suspend::Suspend),
-    /// End that before its time
+    /// End a suspension early
+    ///
+    /// A suspension created with `drover-spoke suspend` can only be ended in the cluster, with `drover-spoke resume`.
     Resume(fleet::suspend::Resume),
-    /// Let clusters join, and part with them
+    /// Add, list and remove clusters
     #[command(subcommand)]
     Cluster(cluster::Verb),
-    /// Look at what is read from Git
+    /// List Git sources and approve rewritten history
     #[command(subcommand)]
     Source(source::Verb),
-    /// See how changes reach the fleet, and steer them
+    /// Inspect and control rollouts
     #[command(subcommand)]
     Rollout(rollout::Verb),
-    /// Take a bundle back to an older release, and hold it there
+    /// Roll a bundle back to an earlier release and pin it there
+    ///
+    /// The rollback ignores soak times and maintenance windows. The bundle ignores new commits until you run `drover
+    /// rollback BUNDLE --unpin`.
     Rollback(rollout::steer::Rollback),
-    /// Show what became of a bundle's releases
+    /// List a bundle's recent rollouts
+    ///
+    /// With `-o wide`, also lists the waves and the failed clusters of each rollout.
     History(rollout::show::Arguments),
-    /// Make a hub, and look after its replicas
+    /// Create, back up and restore a hub, and manage its replicas
     #[command(subcommand)]
     Hub(hub::Verb),
 }
 
 impl Arguments {
-    /// Does what the arguments say.
-    ///
-    /// # Errors
-    /// What went wrong and what to do next.
+    /// Runs the selected subcommand.
     pub fn run(self) -> Result<ExitCode> {
         let Self { context, verb } = self;
         let context = context.filter(|path| !path.is_empty()).map(PathBuf::from);
@@ -108,13 +147,13 @@ impl Arguments {
     }
 }
 
-/// One thread is enough for a client. It is the main one, which matters to `up`: the kernel ends a child when the
-/// *thread* that started it ends.
+/// Runs a command on the main thread. `drover up` depends on this, because the kernel kills a child process when the
+/// *thread* that spawned it exits.
 fn block_on(run: impl Future<Output = Result<ExitCode>>) -> Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .context("cannot start a runtime; this machine may be out of file descriptors (ulimit -n)")?;
+        .context("cannot start the async runtime; check the open file limit (ulimit -n)")?;
     runtime.block_on(run)
 }
 
@@ -123,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn command_definition_is_valid() {
         use clap::CommandFactory;
         Arguments::command().debug_assert();
     }

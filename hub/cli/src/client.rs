@@ -1,4 +1,4 @@
-//! The control API as this program uses it: any replica that answers, with the operator's certificate.
+//! Client for the hub's control API. Authenticates with the operator's certificate and fails over between replicas.
 
 use std::error::Error as _;
 use std::time::{Duration, Instant};
@@ -21,38 +21,32 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::output;
 
-/// The name that every hub's certificate carries, whatever its addresses.
+/// The name in every hub's certificate, independent of its addresses.
 const SERVER_NAME: &str = "drover-hub";
-/// For one connection to be made.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// For one answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long addresses are tried before a command gives up.
+/// How long to keep retrying the addresses before a command fails.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Between two rounds over the addresses.
+/// Delay between two passes over the addresses.
 const ROUND_PAUSE: Duration = Duration::from_millis(250);
-/// Between two signs of life on a connection that is watched.
+/// HTTP/2 keep-alive interval and timeout, which detect a dead watch.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-/// A client of one hub.
 pub struct Client {
     context: Context,
     connection: Option<(String, ControlClient<Channel>)>,
-    /// The highest applied index that any answer carried.
+    /// The highest applied index seen so far. It is sent with reads so that another replica never returns older state.
     seen_index: u64,
 }
 
 impl Client {
-    /// A client that connects when it is first used.
+    /// Does not connect until the first request.
     #[must_use]
     pub fn new(context: Context) -> Self {
         Self { context, connection: None, seen_index: 0 }
     }
 
-    /// The state of the fleet; empty lists mean all.
-    ///
-    /// # Errors
-    /// As [`Error`].
+    /// Returns the fleet status, sorted by name. An empty filter matches everything.
     pub async fn status(&mut self, clusters: &[String], bundles: &[String]) -> Result<StatusResponse, Error> {
         let (clusters, bundles) = (clusters.to_vec(), bundles.to_vec());
         let answer = self
@@ -65,10 +59,7 @@ impl Client {
         Ok(answer)
     }
 
-    /// The state of the fleet, again on each change.
-    ///
-    /// # Errors
-    /// As [`Error`].
+    /// Like [`Self::status`], but yields a new status after every change.
     pub async fn watch(&mut self, clusters: &[String], bundles: &[String]) -> Result<Streaming<StatusResponse>, Error> {
         let (clusters, bundles) = (clusters.to_vec(), bundles.to_vec());
         self.call(|mut client, min_applied_index| {
@@ -78,10 +69,7 @@ impl Client {
         .await
     }
 
-    /// Why a cluster, or one bundle in it, is not at its goal.
-    ///
-    /// # Errors
-    /// As [`Error`].
+    /// Explains one bundle of a cluster, or all of them if `bundle` is empty.
     pub async fn explain(&mut self, cluster: &str, bundle: &str) -> Result<ExplainResponse, Error> {
         self.call(|mut client, min_applied_index| {
             let request = ExplainRequest { cluster: cluster.to_owned(), bundle: bundle.to_owned(), min_applied_index };
@@ -90,10 +78,6 @@ impl Client {
         .await
     }
 
-    /// How a bundle is live in a cluster against what is bound.
-    ///
-    /// # Errors
-    /// As [`Error`].
     pub async fn diff(&mut self, cluster: &str, bundle: &str) -> Result<DiffResponse, Error> {
         self.call(|mut client, _| {
             let request = DiffRequest { cluster: cluster.to_owned(), bundle: bundle.to_owned() };
@@ -102,10 +86,7 @@ impl Client {
         .await
     }
 
-    /// Reads one kind of thing.
-    ///
-    /// # Errors
-    /// As [`Error`].
+    /// Lists one kind of resource. Clusters, bundles and sources are sorted by name.
     pub async fn get(&mut self, what: What) -> Result<GetResponse, Error> {
         self.call(|mut client, min_applied_index| {
             let request = GetRequest { what: Some(what.clone()), min_applied_index };
@@ -114,10 +95,7 @@ impl Client {
         .await
     }
 
-    /// Carries out a command. It is tried at one address after another under one request id, so it happens once.
-    ///
-    /// # Errors
-    /// As [`Error`].
+    /// Executes a command. Retries reuse the request id, so the command takes effect at most once.
     pub async fn execute(&mut self, command: Command, reason: &str) -> Result<ExecuteResponse, Error> {
         let request_id = request_id();
         let answer = self
@@ -134,10 +112,7 @@ impl Client {
         Ok(answer)
     }
 
-    /// Takes a backup: the parts of a file, as they come.
-    ///
-    /// # Errors
-    /// As [`Error`].
+    /// Streams a backup archive.
     pub async fn backup(&mut self, reason: &str) -> Result<Streaming<BackupPart>, Error> {
         let request_id = request_id();
         self.call(|mut client, _| {
@@ -147,16 +122,16 @@ impl Client {
         .await
     }
 
-    /// Asks one address after another until one answers, round after round while patience lasts. What a replica shows
-    /// that hears no leader counts where no other has more to say.
-    async fn call<T, F, A>(&mut self, ask: F) -> Result<T, Error>
+    /// Tries each address in turn until one responds or `RETRY_TIMEOUT` passes. A response from a replica without a
+    /// leader may be stale, so it is used only if no other replica responds.
+    async fn call<T, F, A>(&mut self, request: F) -> Result<T, Error>
     where
         F: Fn(ControlClient<Channel>, u64) -> A,
         A: Future<Output = Result<Response<T>, tonic::Status>>,
     {
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
-            let (mut reasons, mut old) = (Vec::new(), None);
+            let (mut reasons, mut stale) = (Vec::new(), None);
             for address in self.addresses() {
                 let client = match self.connect(&address).await {
                     Ok(client) => client,
@@ -168,7 +143,7 @@ impl Client {
                 match within(ANSWER_TIMEOUT, ask(client, self.seen_index)).await {
                     Ok(answer) if answer.metadata().contains_key(LEADERLESS) => {
                         self.connection = None;
-                        old.get_or_insert((address, answer));
+                        stale.get_or_insert((address, answer));
                     }
                     Ok(answer) => return Ok(answer.into_inner()),
                     Err(status) if can_retry(&status) => {
@@ -178,11 +153,13 @@ impl Client {
                     Err(status) => return Err(Error::of_answer(&status)),
                 }
             }
-            if let Some((address, answer)) = old {
-                output::tell(&format!("{address} hears no leader of the hub: what it shows may be old"));
+            if let Some((address, answer)) = stale {
+                output::tell(&format!(
+                    "warning: hub replica {address} has no leader, so this output may be out of date"
+                ));
                 return Ok(answer.into_inner());
             }
-            if begun.elapsed() >= PATIENCE {
+            if started.elapsed() >= PATIENCE {
                 let context = self.context.path.display().to_string();
                 return Err(Error::Unreachable { reasons: reasons.join("; "), context });
             }
@@ -190,7 +167,7 @@ impl Client {
         }
     }
 
-    /// The address that answered last comes first.
+    /// The addresses to try, starting with the one that responded last.
     fn addresses(&self) -> Vec<String> {
         let last = self.connection.as_ref().map(|(address, _)| address.clone());
         let others = self.context.addresses.iter().filter(|address| Some(*address) != last.as_ref()).cloned();
@@ -204,9 +181,10 @@ impl Client {
             return Ok(client.clone());
         }
         let endpoint = self.endpoint(address).map_err(|error| chain(&error))?;
-        // The limit of the endpoint is that of TCP: a machine that stands still accepts, and then says nothing.
+        // The endpoint's own timeout covers only TCP. A frozen host can accept the connection and never finish TLS.
         let channel = tokio::time::timeout(CONNECT_TIMEOUT, endpoint.connect()).await;
-        let channel = channel.map_err(|_| format!("no TLS handshake within {} s", CONNECT_TIMEOUT.as_secs()))?;
+        let channel = channel
+            .map_err(|_| format!("connection or TLS handshake timed out after {} s", CONNECT_TIMEOUT.as_secs()))?;
         let client = ControlClient::new(channel.map_err(|error| chain(&error))?)
             .max_decoding_message_size(limits::CONTROL_ANSWER_BYTES_MAX);
         self.connection = Some((address.to_owned(), client.clone()));
@@ -230,33 +208,33 @@ async fn within<T>(
     limit: Duration,
     answer: impl Future<Output = Result<T, tonic::Status>>,
 ) -> Result<T, tonic::Status> {
-    let late = |_| Err(tonic::Status::deadline_exceeded(format!("no answer within {} s", limit.as_secs())));
-    tokio::time::timeout(limit, answer).await.unwrap_or_else(late)
+    let timed_out = |_| Err(tonic::Status::deadline_exceeded(format!("no response within {} s", limit.as_secs())));
+    tokio::time::timeout(limit, answer).await.unwrap_or_else(timed_out)
 }
 
-/// Whether another address, or the same a little later, may answer. A refused certificate arrives as a broken
-/// connection too, and is then told with its reason once patience ends.
+/// Whether a retry may succeed. A rejected client certificate also appears as a broken connection, so it is retried and
+/// reported with its cause after `RETRY_TIMEOUT`.
 fn can_retry(status: &tonic::Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled)
         || (status.code() == Code::Unknown && status.source().is_some())
 }
 
-/// An error with what is behind it, without repetitions: tonic's own words say only "transport error".
+/// Formats an error and its causes without duplicates. tonic's own message is only "transport error".
 fn chain(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut words: Vec<String> = Vec::new();
+    let mut messages: Vec<String> = Vec::new();
     let mut next: Option<&(dyn std::error::Error + 'static)> = Some(error);
     while let Some(error) = next {
         let text = match error.downcast_ref::<tonic::Status>() {
             Some(status) => status.message().to_owned(),
             None => error.to_string(),
         };
-        let is_said = words.iter().any(|word| word.contains(&text));
-        if !is_said && !text.is_empty() && text != "transport error" {
-            words.push(text);
+        let is_duplicate = messages.iter().any(|message| message.contains(&text));
+        if !is_duplicate && !text.is_empty() && text != "transport error" {
+            messages.push(text);
         }
         next = error.source();
     }
-    if words.is_empty() { "the connection broke".to_owned() } else { words.join(": ") }
+    if messages.is_empty() { "the connection broke".to_owned() } else { messages.join(": ") }
 }
 
 /// 128 random bits, so that no two commands share an id.
@@ -269,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_that_says_no_is_final() {
+    fn retries_only_transient_errors() {
         assert!(can_retry(&tonic::Status::unavailable("no leader")));
         assert!(can_retry(&tonic::Status::deadline_exceeded("late")));
         for status in [
@@ -283,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn request_ids_differ_and_fit() {
+    fn request_ids_are_unique_and_32_characters_long() {
         assert_ne!(request_id(), request_id());
         assert_eq!(request_id().len(), 32);
     }

@@ -1,42 +1,38 @@
-//! What can go wrong between this program and the hub, and the exit code of each.
+//! Errors from hub requests, and the exit code for each.
 
 use std::process::ExitCode;
 
 use tonic::Code;
 
-/// Why the hub did not do what was asked. Each says what to do next.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// No address of the context answers.
+    /// None of the addresses in the context responded.
     #[error(
-        "the hub cannot be reached: {reasons}\n\
-         check that drover-hub runs and that {context} belongs to it; another context is named with --context"
+        "cannot reach the hub: {reasons}\ncheck that drover-hub is running and that {context} is its context \
+             file, or select another with --context"
     )]
     Unreachable {
-        /// Address by address.
+        /// The error for each address.
         reasons: String,
-        /// The context file.
+        /// Path of the context file.
         context: String,
     },
-    /// The hub does not let this operator.
-    #[error("the hub refuses: {0}\nuse the context of an operator who may, with --context or $DROVER_CONTEXT")]
+    /// The operator is not authenticated, or lacks the required role.
+    #[error("access denied: {0}\nselect the context of an authorized operator with --context or $DROVER_CONTEXT")]
     Forbidden(String),
-    /// There is no such thing.
     #[error("{0}")]
     NotFound(String),
-    /// The hub understood and said no.
+    /// The request was rejected, for example because a precondition failed.
     #[error("{0}")]
     Refused(String),
-    /// A spoke was to be asked, and gave no answer.
+    /// The spoke did not answer a live diff request.
     #[error("{0}")]
     Unanswered(String),
-    /// Something that was looked at is not as it should be, and was told already.
-    #[error("{0}")]
-    Unfulfilled(String),
+    
 }
 
 impl Error {
-    /// What an answer of the hub means, if trying again cannot help.
+    /// Converts a gRPC status that is not worth retrying.
     #[must_use]
     pub fn of_answer(status: &tonic::Status) -> Self {
         let message = status.message().to_owned();
@@ -44,20 +40,20 @@ impl Error {
             Code::PermissionDenied | Code::Unauthenticated => Self::Forbidden(message),
             Code::NotFound => Self::NotFound(message),
             Code::Unimplemented => Self::Refused(format!(
-                "{message}: this hub does not know the command; use the drover of the hub's own version"
+                "{message}: the hub does not support this command; use the drover version that matches the hub"
             )),
             code if message.is_empty() => {
-                Self::Refused(format!("the hub answers {code:?} without a reason; its log has it"))
+                Self::Refused(format!("the hub returned {code:?} without a message; check the hub's log"))
             }
             _ => Self::Refused(message),
         }
     }
 
-    /// Documented in docs/commands.md.
+    /// Keep these in sync with the exit codes in `drover --help`.
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
-            Self::Refused(_) | Self::Unfulfilled(_) => 1,
+            Self::Refused(_)  => 1,
             Self::Unreachable { .. } => 3,
             Self::Forbidden(_) => 4,
             Self::NotFound(_) => 5,
@@ -66,7 +62,7 @@ impl Error {
     }
 }
 
-/// The exit code of a run that ended with this error.
+/// The exit code for any error; 1 unless an [`Error`] is among its causes.
 #[must_use]
 pub fn exit_code(error: &anyhow::Error) -> ExitCode {
     error.chain().find_map(|cause| cause.downcast_ref::<Error>()).map_or(ExitCode::FAILURE, Error::exit_code)

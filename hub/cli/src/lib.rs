@@ -1,8 +1,8 @@
-//! `drover`, the program for operators: a folder per noun, a file per verb.
+//! `drover`, the command-line tool for operators. Each command group has a directory and each command a file.
 //!
-//! What is decided here (what comes first, what has settled, what changed) is pure and tested as text; the rest asks
-//! the hub ([`client`]), runs the other programs ([`up`], [`hub`]) or reads files with the hub's own code
-//! ([`checkout`]).
+//! Commands call the hub ([`client`]), run the other Drover binaries ([`up`], [`hub`]) or process a local checkout with
+//! the hub's own code ([`checkout`]). Output is computed by pure functions, mostly straight from the protobuf
+//! responses, and is covered by golden tests.
 
 pub mod arguments;
 pub mod checkout;
@@ -23,14 +23,14 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-/// Reads the arguments, does what they say, and tells what went wrong.
+/// Parses the command line, runs the command and prints any error.
 #[must_use]
 pub fn main() -> ExitCode {
-    // Renderings run in children of this same program.
+    // Rendering runs in child processes of this same binary.
     if let Some(code) = hub_render::child_main() {
         return code;
     }
-    // Two providers can end up in one tree; this is the one that is meant. It is set once, so it cannot be set yet.
+    // Choose the provider explicitly, because dependencies can enable two. This is the only call, so it cannot fail.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     match arguments::Arguments::parse().run() {
         Ok(code) => code,
@@ -42,7 +42,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Whoever read our output, such as `head`, has had enough.
+/// Whether the reader of stdout, such as `head`, exited early.
 fn is_closed_pipe(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| {
         cause.downcast_ref::<std::io::Error>().is_some_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe)

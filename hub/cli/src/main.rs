@@ -1,4 +1,4 @@
-//! `drover`: what operators type.
+//! Entry point of the `drover` binary.
 
 use std::process::ExitCode;
 

@@ -1,21 +1,17 @@
-//! The other programs of Drover, which lie beside this one.
+//! Locates the `drover-hub` and `drover-spoke` binaries.
 
 use std::env;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
 
-/// One of the other programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Program {
-    /// The hub.
     Hub,
-    /// The spoke.
     Spoke,
 }
 
 impl Program {
-    /// Its file name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -24,17 +20,15 @@ impl Program {
         }
     }
 
-    /// Its path: beside this program, where an archive, a package and a build all put it.
-    ///
-    /// # Errors
-    /// It is not there.
+    /// The binary's path. Archives, packages and builds all install it next to `drover`.
     pub fn path(self) -> Result<PathBuf> {
-        let own = env::current_exe().context("cannot tell where this program lies")?;
-        let path = own.with_file_name(self.name());
+        let current = env::current_exe().context("cannot determine the path of the drover binary")?;
+        let path = current.with_file_name(self.name());
         if !path.is_file() {
             bail!(
-                "there is no {name} beside {}\ninstall it there; in a checkout, run `make build`",
-                own.display(),
+                "cannot find {name} next to {}\ninstall it in the same directory; in a source checkout, run \
+                     `make build`",
+                current.display(),
                 name = self.name()
             );
         }

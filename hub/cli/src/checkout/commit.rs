@@ -1,4 +1,4 @@
-//! A commit of a checkout as the hub would read it.
+//! Loads a commit of a local Git repository the way the hub would read it.
 
 use std::path::{Path, PathBuf};
 
@@ -7,34 +7,28 @@ use hub_core::source::tree::is_declaration;
 use hub_render::Renderer;
 use hub_render::worktree::{Offline, Role};
 
-/// Where a folder lies in its repository.
+/// The location of a directory within its Git repository.
 #[derive(Debug)]
 pub struct Place {
-    /// The folder with `.git`.
+    /// The directory that contains `.git`.
     pub repository: PathBuf,
-    /// The folder, relative to that; empty for the same.
+    /// Relative to `repository`; empty for the repository root.
     pub path: String,
 }
 
-/// Finds the repository that a folder belongs to.
-///
-/// # Errors
-/// There is none above it.
+/// Finds the Git repository that contains `folder`.
 pub fn place(folder: &Path) -> Result<Place> {
-    let folder = folder.canonicalize().with_context(|| format!("{}: cannot be read", folder.display()))?;
+    let folder = folder.canonicalize().with_context(|| format!("cannot read {}", folder.display()))?;
     for above in folder.ancestors() {
         if above.join(".git").exists() {
             let path = folder.strip_prefix(above).unwrap_or(Path::new("")).to_string_lossy().into_owned();
             return Ok(Place { repository: above.to_owned(), path });
         }
     }
-    bail!("{}: lies in no Git repository; --source names a folder of a checkout", folder.display())
+    bail!("{} is not in a Git repository; pass a directory of a Git checkout with --source", folder.display())
 }
 
-/// A commit and what a hub would make of it that has read another one before, where one is given.
-///
-/// # Errors
-/// There is no such commit, or it cannot be read.
+/// Resolves `reference` and loads that commit as a hub would after reading `before`. Also returns the commit id.
 pub async fn load(
     place: &Place,
     reference: &str,
@@ -47,12 +41,12 @@ pub async fn load(
     let tree = hub_git::read(&place.repository, &commit, &place.path, |path, _| is_declaration(path)).await?;
     let mut snapshot = tree.snapshot;
     loop {
-        let asks = Offline::asks(&snapshot, role, last, renderer);
-        if asks.is_empty() {
+        let needed = Offline::asks(&snapshot, role, last, renderer);
+        if needed.is_empty() {
             return Ok((commit, Offline::after(&snapshot, role, last, renderer)));
         }
-        // What is too large has no content afterwards, and whoever needs it says so.
-        hub_git::fill(&place.repository, &mut snapshot, &asks).await?;
-        snapshot.asked.extend(asks);
+        // Oversized files stay without content; the code that needs one reports the error.
+        hub_git::fill(&place.repository, &mut snapshot, &needed).await?;
+        snapshot.asked.extend(needed);
     }
 }

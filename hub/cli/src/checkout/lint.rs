@@ -1,4 +1,4 @@
-//! `drover lint PATH`: what the hub would say of these files.
+//! `drover lint`: reports the defects that the hub would find in a working tree.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -12,10 +12,9 @@ use crate::fleet::status::defect_line;
 use crate::output::table::{Look, Tone};
 use crate::output::{self, Output, document};
 
-/// Arguments of `drover lint`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The folder that the source reads
+    /// Directory to check; the one that the hub's source points to
     #[arg(default_value = ".")]
     path: PathBuf,
     #[command(flatten)]
@@ -26,27 +25,23 @@ pub struct Arguments {
     output: Output,
 }
 
-/// Lists what is wrong and what is worth knowing; exit code 1 if anything is wrong.
-///
-/// # Errors
-/// The folder cannot be read.
+/// Prints defects and notes. Exits 1 if there is a defect.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let role = arguments.seen.role()?;
     let offline = Offline::load(&arguments.path, &role, &arguments.renders.renderer())?;
-    let found = offline.lint();
+    let findings = offline.lint();
     let lint = document::Lint {
         bundles: offline.catalog().bundles.len() + offline.catalog().held.len(),
         clusters: offline.clusters().len(),
-        defects: found.iter().map(defect).collect(),
+        defects: findings.iter().map(defect).collect(),
     };
     arguments.output.show(&lint, |look| text(&lint, look))?;
     output::tell(&format!("{}; {}", summary(&lint), role.words()));
     hint(&role, &offline);
-    let is_fine = lint.defects.iter().all(|defect| defect.note);
-    Ok(if is_fine { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let is_clean = lint.defects.iter().all(|defect| defect.note);
+    Ok(if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// A defect as it is shown.
 pub(super) fn defect(defect: &Defect) -> document::SourceDefect {
     document::SourceDefect {
         file: defect.file.clone(),
@@ -57,24 +52,24 @@ pub(super) fn defect(defect: &Defect) -> document::SourceDefect {
     }
 }
 
-/// A line each, as editors understand it; what is wrong comes first.
+/// Formats one `file:line: message` line per finding, defects before notes.
 fn text(lint: &document::Lint, look: Look) -> String {
-    let (notes, wrong): (Vec<_>, Vec<_>) = lint.defects.iter().partition(|defect| defect.note);
+    let (notes, defects): (Vec<_>, Vec<_>) = lint.defects.iter().partition(|defect| defect.note);
     let line = |defect: &document::SourceDefect| {
-        let (word, tone) = if defect.note { ("note", Tone::Faint) } else { ("defect", Tone::Bad) };
-        let message = format!("{}: {}", tone.paint(word, look.has_colour), defect.message);
+        let (label, tone) = if defect.note { ("note", Tone::Faint) } else { ("defect", Tone::Bad) };
+        let message = format!("{}: {}", tone.paint(label, look.has_colour), defect.message);
         defect_line(&defect.file, defect.line, &message) + "\n"
     };
-    wrong.into_iter().chain(notes).map(line).collect()
+    defects.into_iter().chain(notes).map(line).collect()
 }
 
 fn summary(lint: &document::Lint) -> String {
     let notes = lint.defects.iter().filter(|defect| defect.note).count();
-    let wrong = lint.defects.len() - notes;
+    let defects = lint.defects.len() - notes;
     if lint.bundles + lint.clusters + lint.defects.len() == 0 {
-        return "nothing is declared here: declarations lie in drover.yaml or *.drover.yaml".to_owned();
+        return "no declarations found in drover.yaml or *.drover.yaml files".to_owned();
     }
-    let count = |number: usize, word| output::count(number as u64, word);
+    let count = |number: usize, label| output::count(number as u64, label);
     let (bundles, clusters) = (count(lint.bundles, "bundle"), count(lint.clusters, "cluster"));
-    format!("{bundles}, {clusters}: {}, {}", count(wrong, "defect"), count(notes, "note"))
+    format!("{bundles}, {clusters}: {}, {}", count(defects, "defect"), count(notes, "note"))
 }

@@ -1,4 +1,4 @@
-//! `drover lock`: pins the charts and Kustomize bases that bundles take from elsewhere.
+//! `drover lock`: pins the remote Helm charts and Kustomize bases that bundles use.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -11,23 +11,19 @@ use hub_render::worktree::lock::{Outcome, lock};
 use super::Renders;
 use crate::output::{self, count};
 
-/// Arguments of `drover lock`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The folder that the source reads
+    /// Directory with the declarations; the one that the hub's source points to
     #[arg(default_value = ".")]
     path: PathBuf,
-    /// Fetch what is pinned already, too, and pin what comes
+    /// Also fetch charts and bases that are already pinned, and update their pins
     #[arg(long)]
     update: bool,
     #[command(flatten)]
     renders: Renders,
 }
 
-/// Fetches what is not pinned yet, writes the file, and says what changed.
-///
-/// # Errors
-/// The folder or its lock cannot be read, or a chart cannot be fetched: then nothing is written.
+/// Fetches unpinned charts and bases, writes the lock file and prints the changes. Writes nothing if a fetch fails.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let Outcome { lock, changes, is_partial } =
         lock(&arguments.path, arguments.update, &arguments.renders.renderer()).map_err(Error::msg)?;
@@ -35,7 +31,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
         output::write(&format!("{change}\n"))?;
     }
     if is_partial {
-        output::tell("some declarations are defective, and their charts are not looked at: `drover lint` lists them");
+        output::tell("skipped the charts of declarations that have defects; run `drover lint` to list them");
     }
     let (mut pins, mut files) = (count(lock.charts.len() as u64, "chart"), "it".to_owned());
     if !lock.bases.is_empty() {
@@ -47,7 +43,7 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     } else if lock.charts.is_empty() && lock.bases.is_empty() {
         output::tell("no bundle uses a remote chart or base");
     } else {
-        output::tell(&format!("{LOCK_FILE} is as it was: {pins}"));
+        output::tell(&format!("{LOCK_FILE} is up to date: {pins}"));
     }
     Ok(ExitCode::SUCCESS)
 }

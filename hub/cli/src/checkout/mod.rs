@@ -1,4 +1,4 @@
-//! What can be said of a folder before a hub reads it, with the hub's own code and without a hub.
+//! Commands that run the hub's own code on a local checkout and need no hub.
 
 pub mod commit;
 pub mod lint;
@@ -17,36 +17,36 @@ use hub_render::{Charts, KUBE_VERSION, Options, Programs, Renderer};
 
 use crate::output;
 
-/// What renders here; with the same arguments, a hub renders the same.
+/// Rendering options. A hub with the same options renders the same output.
 #[derive(clap::Args)]
 pub struct Renders {
-    /// The Kubernetes version to render charts for where their bundle says none
+    /// Kubernetes version to render charts for, unless the bundle sets one
     #[arg(long, value_name = "VERSION", default_value = KUBE_VERSION)]
     kube_version: String,
-    /// The Helm to render charts with; left out: the one in PATH
+    /// Path to the Helm binary [default: helm in PATH]
     #[arg(long, value_name = "FILE")]
     helm: Option<PathBuf>,
-    /// The Kustomize to render kustomizations and patches with; left out: the one in PATH
+    /// Path to the Kustomize binary [default: kustomize in PATH]
     #[arg(long, value_name = "FILE")]
     kustomize: Option<PathBuf>,
-    /// A directory with a folder for each name of credentials that charts are fetched with
+    /// Directory with credentials for fetching charts, one subdirectory per credentials name
     #[arg(long, value_name = "DIR")]
     credentials_dir: Option<PathBuf>,
 }
 
 impl Renders {
-    /// The same for a hub that is started from here.
+    /// The same options as `drover-hub run` flags.
     #[must_use]
     pub fn arguments(&self) -> Vec<OsString> {
-        let mut all: Vec<OsString> = vec!["--kube-version".into(), self.kube_version.clone().into()];
+        let mut flags: Vec<OsString> = vec!["--kube-version".into(), self.kube_version.clone().into()];
         let (helm, kustomize) = (("--helm", &self.helm), ("--kustomize", &self.kustomize));
         for (flag, file) in [helm, kustomize, ("--credentials-dir", &self.credentials_dir)] {
-            all.extend(file.iter().flat_map(|file| [flag.into(), file.clone().into_os_string()]));
+            flags.extend(file.iter().flat_map(|file| [flag.into(), file.clone().into_os_string()]));
         }
-        all
+        flags
     }
 
-    /// Looks for nothing yet.
+    /// Helm and Kustomize are located later, when a bundle first needs them.
     #[must_use]
     pub fn renderer(&self) -> Renderer {
         let (helm, kustomize) = (self.helm.clone(), self.kustomize.clone());
@@ -60,23 +60,20 @@ impl Renders {
     }
 }
 
-/// As which source a folder is read.
+/// Selects the source that a directory is read as.
 #[derive(clap::Args)]
 pub struct Seen {
-    /// A folder with the declarations of the root source; the Source of --as alone is enough, and with its clusters
-    /// more is seen
+    /// Directory with the root source's declarations. It must declare the Source named by --as; include its clusters to
+    /// check more
     #[arg(long, value_name = "DIR", requires = "name")]
     root: Option<PathBuf>,
-    /// Read the files as this source, within what its Source in --root lets it do; left out: as the root source
+    /// Read the files as this source, with the permissions that --root grants it [default: the root source]
     #[arg(long = "as", value_name = "NAME", requires = "root")]
     name: Option<String>,
 }
 
 impl Seen {
-    /// Reads what the root declares, where it is given.
-    ///
-    /// # Errors
-    /// It cannot be read, or declares no such source.
+    /// Reads the root source's declarations if `--root` is set.
     pub fn role(&self) -> Result<Role, RoleError> {
         match (&self.root, &self.name) {
             (Some(root), Some(name)) => Role::of(root, name),
@@ -85,17 +82,18 @@ impl Seen {
     }
 }
 
-/// Files without clusters are likely those of a further source, which may do less.
-fn hint(role: &Role, read: &Offline) {
-    if *role == Role::default() && read.clusters().is_empty() && !read.catalog().bundles.is_empty() {
+/// Suggests `--root` and `--as`: a tree with bundles but no clusters is probably an additional source, which has fewer
+/// permissions than the root source.
+fn hint(role: &Role, tree: &Offline) {
+    if *role == Role::default() && tree.clusters().is_empty() && !tree.catalog().bundles.is_empty() {
         output::tell(
-            "no cluster is declared here: a further source is read with --root DIR --as NAME, where DIR declares it, \
-             and may do what its Source says",
+            "no clusters are declared here; if this is an additional source, pass --root DIR --as NAME, \
+                 where DIR declares Source NAME, to check it with that source's permissions",
         );
     }
 }
 
-/// Where charts are kept from one use to the next, as other programs keep such things.
+/// The chart cache directory, following the XDG convention.
 fn cache() -> Option<PathBuf> {
     let folder = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let cache = folder("XDG_CACHE_HOME").or_else(|| Some(folder("HOME")?.join(".cache")))?;

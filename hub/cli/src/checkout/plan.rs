@@ -1,4 +1,4 @@
-//! `drover plan --against REF`: what a change would do to the fleet, before it is merged.
+//! `drover plan`: previews what a Git change would do to the fleet.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -15,27 +15,26 @@ use crate::output;
 use crate::output::plan as document;
 use crate::output::table::Look;
 
-/// Exit code with `--exit-code` where something would change.
+/// With `--exit-code`: the plan has changes.
 const CHANGES: u8 = 6;
-/// Exit code with `--exit-code` where the guard would hold something.
+/// With `--exit-code`: the deletion guard would block some of the changes.
 const GUARDED: u8 = 7;
 
-/// Arguments of `drover plan`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// What to compare with: the branch that a merge goes to, or any commit
+    /// Branch or commit to compare with, usually the merge target
     #[arg(long, value_name = "REF")]
     against: String,
-    /// A commit instead of the files as they are now
+    /// Plan this commit instead of the working tree
     #[arg(long, value_name = "REF")]
     commit: Option<String>,
-    /// The folder that the source reads
+    /// Directory with the declarations; the one that the hub's source points to
     #[arg(long, value_name = "PATH", default_value = ".")]
     source: PathBuf,
-    /// How to write the answer
+    /// Output format
     #[arg(short = 'o', long = "output", value_enum, default_value = "text", value_name = "FORMAT")]
     format: Form,
-    /// Exit with 6 if anything would change, with 7 if the guard would hold some of it
+    /// Exit 6 if anything would change, or 7 if the deletion guard would block a change
     #[arg(long)]
     exit_code: bool,
     #[command(flatten)]
@@ -44,23 +43,18 @@ pub struct Arguments {
     renders: Renders,
 }
 
-/// The forms of a plan.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Form {
-    /// For people
+    /// Human-readable text
     Text,
-    /// For a comment on a pull request
+    /// Markdown for a pull request comment
     Markdown,
-    /// For programs; docs/schemas/cli describes it
+    /// JSON; see docs/schemas/cli/plan.json
     Json,
-    /// The same as JSON, written as YAML
+    /// YAML with the same fields as JSON
     Yaml,
 }
 
-/// Compares, and says what would be added, changed and removed, and where.
-///
-/// # Errors
-/// The folder or the commits cannot be read.
 pub async fn run(arguments: Arguments) -> Result<ExitCode> {
     let (role, renderer) = (arguments.seen.role()?, arguments.renders.renderer());
     let place = commit::place(&arguments.source)?;
@@ -87,16 +81,16 @@ pub async fn run(arguments: Arguments) -> Result<ExitCode> {
     Ok(exit_code(&plan, arguments.exit_code))
 }
 
-fn exit_code(plan: &document::Plan, is_asked: bool) -> ExitCode {
+fn exit_code(plan: &document::Plan, is_detailed: bool) -> ExitCode {
     match plan {
         plan if !plan.defects.is_empty() => ExitCode::FAILURE,
-        plan if is_asked && !plan.holds.is_empty() => ExitCode::from(GUARDED),
-        plan if is_asked && !plan.changes.is_empty() => ExitCode::from(CHANGES),
+        plan if is_detailed && !plan.holds.is_empty() => ExitCode::from(GUARDED),
+        plan if is_detailed && !plan.changes.is_empty() => ExitCode::from(CHANGES),
         _ => ExitCode::SUCCESS,
     }
 }
 
-/// A plan in its fixed shape.
+/// Converts a plan to its `-o json` document.
 #[must_use]
 pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> document::Plan {
     let object = |one: plan::ObjectChange| {

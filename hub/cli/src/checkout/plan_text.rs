@@ -1,4 +1,4 @@
-//! A plan for people: in a terminal, and as a comment on a pull request.
+//! Formats a plan for a terminal or a pull request comment.
 
 mod blocks;
 mod comment;
@@ -15,10 +15,10 @@ use crate::output::plan::{Change, GuardHold, Object, Plan};
 use crate::output::table::{Look, Tone};
 pub use comment::markdown;
 
-/// Clusters that are named; the rest are counted. `-o json` has all.
+/// Further clusters are only counted. `-o json` lists all of them.
 const CLUSTERS_SHOWN: usize = 5;
 
-/// The plan in a terminal. Writing to a text has no way to fail.
+/// Formats the plan for a terminal.
 #[must_use]
 pub fn text(plan: &Plan, look: Look) -> String {
     let paint = |tone: Tone, text: &str| tone.paint(text, look.has_colour).to_string();
@@ -28,7 +28,12 @@ pub fn text(plan: &Plan, look: Look) -> String {
         out += &(defect_line(&defect.file, defect.line, &message) + "\n");
     }
     for one in &plan.held {
-        let _ = writeln!(out, "{} stays as it is: {}", paint(Tone::Heading, &one.bundle), printable::line(&one.why));
+        let _ = writeln!(
+            out,
+            "{} is held and will not change: {}",
+            paint(Tone::Heading, &one.bundle),
+            printable::line(&one.why)
+        );
     }
     for block in blocks::fold(&plan.changes) {
         let _ = writeln!(out, "{} in {}", paint(Tone::Heading, block.bundle), clusters(&block.clusters));
@@ -51,23 +56,26 @@ pub fn text(plan: &Plan, look: Look) -> String {
     for hold in &plan.holds {
         let _ = writeln!(out, "{} {}", paint(Tone::Bad, "guard:"), hold_words(hold));
     }
-    for (names, words) in [
-        (&plan.clusters_added, "declared now"),
-        (&plan.clusters_removed, "no longer declared: what runs there stays until `drover cluster remove`"),
+    for (names, label) in [
+        (&plan.clusters_added, "newly declared"),
+        (
+            &plan.clusters_removed,
+            "no longer declared; workloads keep running, and the hub keeps the cluster until `drover cluster remove`",
+        ),
     ] {
         if !names.is_empty() {
-            let _ = writeln!(out, "{}: {words}", clusters(names));
+            let _ = writeln!(out, "{}: {label}", clusters(names));
         }
     }
     out
 }
 
-/// The plan in one line.
+/// Summarizes the plan in one line.
 #[must_use]
 pub fn summary(plan: &Plan) -> String {
     let defects = count(plan.defects.len() as u64, "new defect");
     if plan.changes.is_empty() {
-        return format!("nothing would change; {defects}");
+        return format!("no changes; {defects}");
     }
     let objects = |change: &str| {
         let of = |one: &Change| one.objects.iter().filter(|one| one.change == change).count();
@@ -76,13 +84,14 @@ pub fn summary(plan: &Plan) -> String {
     let bundles: BTreeSet<&String> = plan.changes.iter().map(|one| &one.bundle).collect();
     let names: BTreeSet<&String> = plan.changes.iter().flat_map(|one| &one.clusters).collect();
     let (bundles, clusters) = (count(bundles.len() as u64, "bundle"), count(names.len() as u64, "cluster"));
-    let others = [("kept", "to keep"), ("handedOver", "to hand over")];
-    let others = others.map(|(change, words)| match objects(change) {
+    let others = [("kept", "to keep"), ("handedOver", "to transfer")];
+    let others = others.map(|(change, label)| match objects(change) {
         0 => String::new(),
-        some => format!(", {some} {words}"),
+        some => format!(", {some} {label}"),
     });
     format!(
-        "{bundles} in {clusters}: {} to add, {} to change, {} to remove{} (objects, counted in each cluster); {defects}",
+        "{bundles} in {clusters}: {} to add, {} to change, {} to remove{} (objects, counted per cluster); \
+             {defects}",
         objects("added"),
         objects("changed"),
         objects("removed"),
@@ -94,19 +103,19 @@ fn sign(object: &Object) -> (&'static str, Tone) {
     match &*object.change {
         "added" => ("+", Tone::Good),
         "removed" => ("-", Tone::Bad),
-        // Nothing of it changes.
+        // The object itself does not change.
         "kept" | "handedOver" => (" ", Tone::Plain),
         _ => ("!", Tone::Busy),
     }
 }
 
-/// What becomes of an object beside what its sign says.
+/// The suffix that explains a transfer, an orphaned object or a deletion that needs approval.
 fn fate(object: &Object) -> String {
     match (&*object.change, &object.other) {
-        ("added", Some(other)) => format!(" (taken over from {other})"),
-        ("handedOver", Some(other)) => format!(" (goes over to {other})"),
-        ("kept", _) => " (stays, owned by nobody)".into(),
-        ("removed", _) if object.confirm => " (once somebody says so)".into(),
+        ("added", Some(other)) => format!(" (transferred from {other})"),
+        ("handedOver", Some(other)) => format!(" (transferred to {other})"),
+        ("kept", _) => " (kept, no longer managed)".into(),
+        ("removed", _) if object.confirm => " (deleted only after approval)".into(),
         _ => String::new(),
     }
 }
@@ -122,9 +131,10 @@ fn clusters(names: &[String]) -> String {
 
 fn hold_words(hold: &GuardHold) -> String {
     let GuardHold { bundle, clusters: names, objects, empties } = hold;
-    let all = if *empties { ", all that it has there" } else { "" };
+    let all = if *empties { " (all of its objects)" } else { "" };
     let (objects, names) = (count(*objects as u64, "object"), clusters(names));
     format!(
-        "{bundle} would wait for `drover rollout approve {bundle} --deletions`: {objects} would go{all}, in {names}"
+        "{bundle} would delete {objects}{all} in {names}; this needs `drover rollout approve {bundle} \
+             --deletions`"
     )
 }

@@ -1,4 +1,4 @@
-//! `drover render BUNDLE --cluster C`: the objects that a cluster would get.
+//! `drover render`: prints the manifests that a bundle produces for one cluster.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -13,39 +13,34 @@ use crate::error::Error;
 use crate::fleet::status::defect_line;
 use crate::output::{self, yaml};
 
-/// Arguments of `drover render`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The bundle
+    /// Bundle name
     bundle: String,
-    /// The cluster, as declared
+    /// Name of a cluster that is declared in Git
     #[arg(long)]
     cluster: String,
-    /// The folder that the source reads
+    /// Directory with the declarations; the one that the hub's source points to
     #[arg(long, value_name = "PATH", default_value = ".")]
     source: PathBuf,
     #[command(flatten)]
     seen: Seen,
     #[command(flatten)]
     renders: Renders,
-    /// How to write the objects
+    /// Output format
     #[arg(short = 'o', long = "output", value_enum, default_value = "yaml", value_name = "FORMAT")]
     format: Form,
 }
 
-/// The forms of objects.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Form {
-    /// YAML documents, as kubectl reads them
+    /// Multi-document YAML, as accepted by kubectl
     Yaml,
-    /// A List
+    /// A Kubernetes List in JSON
     Json,
 }
 
-/// Renders, binds and writes the objects in the order in which they are applied.
-///
-/// # Errors
-/// There is no such bundle or cluster, or the bundle has a defect.
+/// Renders the bundle, binds the cluster's variables and prints the objects in apply order.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let (role, renderer) = (arguments.seen.role()?, arguments.renders.renderer());
     let offline = Offline::load_one(&arguments.source, &role, &arguments.bundle, &renderer)?;
@@ -66,13 +61,13 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
 fn explain(error: OfflineError, offline: &Offline) -> anyhow::Error {
     match error {
         OfflineError::Unknown(message) if !offline.is_whole() => {
-            let next = "some declarations are defective, it may be one of them: `drover lint` lists them";
-            Error::NotFound(format!("{message}\n{next}")).into()
+            let hint = "it may be in a declaration that has defects; run `drover lint` to list them";
+            Error::NotFound(format!("{message}\n{hint}")).into()
         }
         OfflineError::Unknown(message) => {
-            let next = "--source names the folder that declares bundles and clusters; a cluster that has its labels from \
-                        a token alone is known to the hub only";
-            Error::NotFound(format!("{message}\n{next}")).into()
+            let hint = "check that --source points to the directory that declares it; clusters that only joined with a \
+                 token are not in Git and cannot be rendered here";
+            Error::NotFound(format!("{message}\n{hint}")).into()
         }
         OfflineError::Held { ref defects, .. } => {
             let lines: String = defects
@@ -80,7 +75,7 @@ fn explain(error: OfflineError, offline: &Offline) -> anyhow::Error {
                 .map(defect)
                 .map(|one| format!("\n{}", defect_line(&one.file, one.line, &one.message)))
                 .collect();
-            anyhow::anyhow!("{error}{lines}\n`drover lint` lists all that is wrong")
+            anyhow::anyhow!("{error}{lines}\nrun `drover lint` to list all defects")
         }
         error => error.into(),
     }

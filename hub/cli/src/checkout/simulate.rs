@@ -1,4 +1,4 @@
-//! `drover simulate PATH`: how a change would cross the fleet, played through with the hub's own planner.
+//! `drover simulate`: runs the hub's planner in virtual time to show how a change would roll out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -22,28 +22,27 @@ use crate::output::rollout::{Event, Simulation};
 use crate::output::table::{Cell, Table};
 use crate::output::{self, Output, time};
 
-/// Defects that are named; the rest are counted.
+/// Further defects are only counted.
 const DEFECTS_NAMED: usize = 20;
 
-/// Arguments of `drover simulate`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The folder that the source reads
+    /// Directory with the declarations; the one that the hub's source points to
     #[arg(default_value = ".")]
     path: PathBuf,
-    /// Only this bundle; repeat for more
+    /// Simulate only this bundle (repeatable)
     #[arg(long = "bundle", value_name = "NAME")]
     bundles: Vec<String>,
-    /// What `drover get clusters -o json` wrote: these clusters alone, declared or not, dark where they are not connected
+    /// Simulate exactly the clusters in this output of `drover get clusters -o json`; disconnected ones are offline
     #[arg(long, value_name = "FILE")]
     fleet: Option<PathBuf>,
-    /// A cluster that does not get well on anything new; repeat for more
+    /// Make the new release fail on this cluster (repeatable)
     #[arg(long = "fail", value_name = "CLUSTER")]
     failing: Vec<String>,
-    /// So many of the clusters are dark
+    /// Percentage of clusters that are offline
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=100))]
     offline: u64,
-    /// Another seed lets others be dark, and clusters get well in another order
+    /// Random seed that decides which clusters are offline and the order in which clusters become healthy
     #[arg(long, default_value_t = 0)]
     seed: u64,
     #[command(flatten)]
@@ -54,10 +53,7 @@ pub struct Arguments {
     output: Output,
 }
 
-/// Plays it through; exit code 1 if it does not come to its end, or the folder has defects.
-///
-/// # Errors
-/// The folder cannot be read, or a name is none.
+/// Runs the simulation. Exits 1 if a rollout does not finish or the working tree has defects.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let live = arguments.fleet.as_deref().map(read_fleet).transpose()?;
     let joined = live.iter().flatten().map(|(name, one)| (name.clone(), one.labels.clone()));
@@ -65,78 +61,78 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let offline = Offline::load(&arguments.path, &role, &arguments.renders.renderer())?;
     hint(&role, &offline);
     let play = play(arguments, live.as_ref(), &offline)?;
-    let outcome = simulate(play).context("the hub would not take this")?;
+    let outcome = simulate(play).context("the hub would reject this change")?;
     let document = document(&outcome);
     arguments.output.show(&document, |look| table(&document).text(look))?;
     output::tell(&summary(&outcome));
-    let is_sound = tell_defects(&offline);
-    Ok(if outcome.stopped.is_none() && is_sound { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let is_clean = tell_defects(&offline);
+    Ok(if outcome.stopped.is_none() && is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Names what would keep the hub from some of it; whether there is nothing. `drover lint` does not know the clusters of
-/// `--fleet`, and may find nothing.
+/// Prints the defects and returns true if there are none. They are listed here because `drover lint` does not know the
+/// clusters from `--fleet` and may miss them.
 fn tell_defects(offline: &Offline) -> bool {
-    let wrong: Vec<_> = offline.lint().into_iter().filter(|defect| !defect.note).collect();
-    for one in wrong.iter().take(DEFECTS_NAMED) {
+    let defects: Vec<_> = offline.lint().into_iter().filter(|defect| !defect.note).collect();
+    for one in defects.iter().take(DEFECTS_NAMED) {
         let line = (one.line != 0).then_some(one.line);
         output::tell(&defect_line(&one.file, line, &format!("defect: {}", one.message)));
     }
-    if !wrong.is_empty() {
-        let more = wrong.len().saturating_sub(DEFECTS_NAMED);
-        let more = if more > 0 { format!(", {more} of them not named here") } else { String::new() };
-        let them = output::count(wrong.len() as u64, "defect");
-        output::tell(&format!("{them} would keep the hub from some of it{more}"));
+    if !defects.is_empty() {
+        let more = defects.len().saturating_sub(DEFECTS_NAMED);
+        let more = if more > 0 { format!(" ({more} not shown)") } else { String::new() };
+        let total = output::count(defects.len() as u64, "defect");
+        output::tell(&format!("{total} would block part of this change{more}"));
     }
-    wrong.is_empty()
+    defects.is_empty()
 }
 
 fn play(arguments: &Arguments, live: Option<&BTreeMap<String, Cluster>>, offline: &Offline) -> Result<Play> {
     let declared = &offline.catalog().clusters;
-    let chance = |name: &str| {
+    let percentile = |name: &str| {
         let digest = Digest::of_parts([&arguments.seed.to_be_bytes()[..], name.as_bytes()]);
         u64::from(u16::from_be_bytes([digest.0[0], digest.0[1]])) % 100
     };
     let site = |one: &ClusterFacts| {
         let name = &one.name;
-        let is_lost = live.and_then(|live| live.get(name)).is_some_and(|one| !one.connected);
+        let is_disconnected = live.and_then(|live| live.get(name)).is_some_and(|one| !one.connected);
         let maintenance = declared.get(name).map(|item| item.spec.maintenance.clone()).unwrap_or_default();
-        let is_dark = is_lost || chance(name) < arguments.offline;
+        let is_dark = is_disconnected || percentile(name) < arguments.offline;
         Site { labels: one.labels.clone(), maintenance, is_dark, fails: arguments.failing.contains(name) }
     };
-    let there = offline.clusters().iter().filter(|one| live.is_none_or(|live| live.contains_key(&one.name)));
-    let clusters: BTreeMap<String, Site> = there.map(|one| (one.name.clone(), site(one))).collect();
+    let included = offline.clusters().iter().filter(|one| live.is_none_or(|live| live.contains_key(&one.name)));
+    let clusters: BTreeMap<String, Site> = included.map(|one| (one.name.clone(), site(one))).collect();
     if let Some(name) = arguments.failing.iter().find(|name| !clusters.contains_key(*name)) {
-        return Err(Error::NotFound(format!("there is no cluster {name:?} here")).into());
+        return Err(Error::NotFound(format!("--fail: cluster {name:?} is not in the simulated fleet")).into());
     }
     if clusters.is_empty() {
-        let message = "there is no cluster here that a change could reach: declare some, or give --fleet what `drover get \
-                       clusters -o json` writes";
+        let message =
+            "no clusters to simulate; declare some, or pass the output of `drover get clusters -o json` with --fleet";
         return Err(Error::NotFound(message.into()).into());
     }
     let mut facts = Shelf::default();
     let mut bundles = BTreeMap::new();
     let wanted: BTreeSet<String> = arguments.bundles.iter().map(|name| crate::programs::full_bundle(name)).collect();
     if let Some(name) = wanted.iter().find(|name| !offline.goals().bundles.contains_key(*name)) {
-        return Err(Error::NotFound(format!("there is no bundle {name:?} here that could be rolled out")).into());
+        return Err(Error::NotFound(format!("--bundle: bundle {name:?} does not exist or cannot be rolled out")).into());
     }
     let is_wanted = |name: &String| wanted.is_empty() || wanted.contains(name);
     for (full, goal) in offline.goals().bundles.iter().filter(|(name, _)| is_wanted(name)) {
         let mut change = Change { policy: Arc::clone(&goal.policy), goal: Vec::new() };
         for (content, numbers) in &goal.pairs {
             let rendered =
-                offline.rendered(full, &content.variant).with_context(|| format!("{full} is not rendered"))?;
+                offline.rendered(full, &content.variant).with_context(|| format!("bundle {full} was not rendered"))?;
             let pair = Pair { variant: content.variant, variables: content.variables.digest() };
             facts.add_variant(pair.variant, rendered.meta.clone());
             facts.add_variables(pair.variables, Arc::new(content.variables.clone()));
-            let there = offline.clusters().iter().filter(|one| numbers.contains(one.number));
-            change.goal.push((pair, there.map(|one| one.name.clone()).collect()));
+            let included = offline.clusters().iter().filter(|one| numbers.contains(one.number));
+            change.goal.push((pair, included.map(|one| one.name.clone()).collect()));
         }
         bundles.insert(full.clone(), change);
     }
     Ok(Play { clusters, bundles, facts, seed: arguments.seed, start_unix_millis: time::now_unix_millis() })
 }
 
-/// What is read of `drover get clusters -o json`.
+/// The fields of `drover get clusters -o json` that the simulation uses.
 #[derive(Deserialize)]
 struct Clusters {
     clusters: Vec<Cluster>,
@@ -150,12 +146,11 @@ struct Cluster {
     labels: BTreeMap<String, String>,
 }
 
-/// The clusters of a fleet.
 fn read_fleet(path: &Path) -> Result<BTreeMap<String, Cluster>> {
     let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let read: Clusters = serde_json::from_slice(&text)
-        .with_context(|| format!("{} is not what `drover get clusters -o json` writes", path.display()))?;
-    Ok(read.clusters.into_iter().map(|one| (one.cluster.clone(), one)).collect())
+    let parsed: Clusters = serde_json::from_slice(&text)
+        .with_context(|| format!("{} is not the output of `drover get clusters -o json`", path.display()))?;
+    Ok(parsed.clusters.into_iter().map(|one| (one.cluster.clone(), one)).collect())
 }
 
 fn document(outcome: &Outcome) -> Simulation {
@@ -173,10 +168,9 @@ fn document(outcome: &Outcome) -> Simulation {
     }
 }
 
-/// What happens, a line each.
 #[must_use]
 pub fn table(simulation: &Simulation) -> Table {
-    let mut table = Table::new(&["AFTER", "BUNDLE", "WHAT"]);
+    let mut table = Table::new(&["AFTER", "BUNDLE", "EVENT"]);
     for event in &simulation.events {
         table.push(vec![Cell::from(span(event.at_secs)), Cell::from(&event.bundle), Cell::from(&event.message)]);
     }
@@ -185,9 +179,9 @@ pub fn table(simulation: &Simulation) -> Table {
 
 fn summary(outcome: &Outcome) -> String {
     let after = span(outcome.ended_millis / 1_000);
-    let reached = format!("{} of {} clusters have what they should", outcome.reached, outcome.wanted);
+    let reached = format!("{} of {} clusters updated", outcome.reached, outcome.wanted);
     match &outcome.stopped {
-        None => format!("done after {after}; {reached}"),
-        Some(why) => format!("it does not come to its end by itself: {why}\n{reached} after {after}"),
+        None => format!("finished after {after}; {reached}"),
+        Some(why) => format!("the rollout would not finish: {why}\n{reached} after {after}"),
     }
 }

@@ -1,4 +1,4 @@
-//! `drover cluster join-token`: what a spoke needs to join.
+//! `drover cluster join-token`: creates the token that a spoke uses to join the fleet.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -12,26 +12,25 @@ use crate::client::Client;
 use crate::output::time::parse_span;
 use crate::output::{self, Output, document};
 
-/// Arguments of `drover cluster join-token`.
 #[derive(clap::Args)]
-#[command(group = ArgGroup::new("who").required(true).multiple(true))]
+#[command(group = ArgGroup::new("allowed").required(true).multiple(true))]
 pub struct Arguments {
-    /// A cluster that may join with it; repeat for more
-    #[arg(long = "cluster", value_name = "NAME", group = "who")]
+    /// Cluster name that may join with the token (repeatable)
+    #[arg(long = "cluster", value_name = "NAME", group = "allowed")]
     clusters: Vec<String>,
-    /// Clusters that may join with it, as a glob such as 'edge-*'; repeat for more
-    #[arg(long = "names", value_name = "GLOB", group = "who")]
+    /// Glob of cluster names that may join with the token, such as 'edge-*' (repeatable)
+    #[arg(long = "names", value_name = "GLOB", group = "allowed")]
     names: Vec<String>,
-    /// A label of the clusters that join with it; repeat for more. Labels in Git win
+    /// Label for the clusters that join with the token (repeatable); labels declared in Git take precedence
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = parse_label)]
     labels: Vec<(String, String)>,
-    /// How many clusters may join with it [default: as many as are named with --cluster, else 1]
+    /// Number of clusters that may join [default: one per --cluster, or 1 if --names is given]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     uses: Option<u32>,
-    /// How long it is good for
+    /// How long the token is valid
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_span)]
     ttl: std::time::Duration,
-    /// Why, for the record
+    /// Reason to record in the audit log
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
     #[command(flatten)]
@@ -41,7 +40,7 @@ pub struct Arguments {
 fn parse_label(text: &str) -> Result<(String, String)> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => bail!("a label is written as KEY=VALUE"),
+        _ => bail!("expected KEY=VALUE"),
     }
 }
 
@@ -57,10 +56,7 @@ impl Arguments {
     }
 }
 
-/// Makes a token and prints it; how to use it goes to stderr.
-///
-/// # Errors
-/// What went wrong and what to do next.
+/// Creates a token and prints it to stdout. Usage instructions go to stderr.
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let command = arguments.command();
     let name = match arguments.clusters.first() {
@@ -71,7 +67,7 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let document = document::JoinToken { applied_index: answer.applied_index, token: answer.token };
     arguments.output.show(&document, |_| format!("{}\n", document.token))?;
     output::tell(&format!(
-        "The token is shown this once. In the cluster run\n  \
+        "The token is shown only once. To join a cluster, run:\n  \
          drover-spoke --dir /var/lib/drover-spoke --cluster {name} --token TOKEN --kubeconfig FILE"
     ));
     Ok(ExitCode::SUCCESS)
@@ -96,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_says_whom_it_admits() {
+    fn builds_token_request_from_flags() {
         assert!(parse("").is_err());
         assert!(parse("--cluster a --label x").is_err());
         let two = parse("--cluster a --cluster b --label tier=edge --ttl 30m").unwrap();

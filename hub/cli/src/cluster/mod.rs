@@ -1,4 +1,4 @@
-//! `drover cluster`: who belongs to the fleet.
+//! `drover cluster`: adds, lists and removes clusters.
 
 pub mod join_token;
 pub mod part;
@@ -15,29 +15,31 @@ use crate::client::Client;
 use crate::fleet::get;
 use crate::output::Output;
 
-/// What to do.
 #[derive(Subcommand)]
 pub enum Verb {
-    /// Make a token with which spokes join
+    /// Create a token that lets spokes join the fleet
     JoinToken(join_token::Arguments),
-    /// List the clusters
+    /// List clusters
     List {
-        /// How to show them
         #[command(flatten)]
         output: Output,
     },
-    /// Let a cluster leave the fleet; what runs there stays, without our marks
+    /// Remove a cluster from the fleet; by default its workloads keep running
+    ///
+    /// Delete the cluster's declaration from Git first. Its spoke then removes Drover's labels, annotations and field
+    /// ownership from every object. After that the hub forgets the cluster and rejects its certificate. The removal
+    /// waits while the spoke is disconnected, unless you pass --now.
     Remove(remove::Remove),
-    /// Let another spoke take a cluster's name, after a reinstallation
+    /// Let a new spoke take over a cluster's name, for example after a reinstall
+    ///
+    /// The new spoke needs a new join token and an empty state directory.
     Replace(part::Arguments),
-    /// Refuse a cluster's certificate from now on
+    /// Revoke a cluster's certificate and disconnect its spoke
+    ///
+    /// The cluster can rejoin only with a join token that is created after the revocation.
     Revoke(part::Arguments),
 }
 
-/// Does it.
-///
-/// # Errors
-/// What went wrong and what to do next.
 pub async fn run(client: Client, verb: Verb) -> Result<ExitCode> {
     match verb {
         Verb::JoinToken(arguments) => join_token::run(client, arguments).await,

@@ -1,4 +1,4 @@
-//! `drover cluster remove`, `replace` and `revoke`: the three ways to part with a spoke, alike but for the command.
+//! Arguments and request handling shared by `drover cluster remove`, `replace` and `revoke`.
 
 use std::process::ExitCode;
 
@@ -8,22 +8,18 @@ use proto_wire::control::execute_request::Command;
 use crate::client::Client;
 use crate::output::{self, Output, document};
 
-/// Arguments of the three.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The cluster
+    /// Cluster name
     cluster: String,
-    /// Why, for the record
+    /// Reason to record in the audit log
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
     #[command(flatten)]
     output: Output,
 }
 
-/// Sends the command and says what was done.
-///
-/// # Errors
-/// What went wrong and what to do next.
+/// Builds the command from the cluster name, executes it and prints the result.
 pub async fn run(
     mut client: Client,
     arguments: Arguments,

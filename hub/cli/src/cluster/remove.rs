@@ -1,4 +1,4 @@
-//! `drover cluster remove`: a cluster lets go of what it runs, and leaves the fleet.
+//! `drover cluster remove`: removes a cluster from the fleet, and either keeps or deletes its objects.
 
 use std::process::ExitCode;
 
@@ -9,23 +9,18 @@ use proto_wire::control::execute_request::Command;
 use super::part;
 use crate::client::Client;
 
-/// Arguments of `drover cluster remove`.
 #[derive(clap::Args)]
 pub struct Remove {
     #[command(flatten)]
     part: part::Arguments,
-    /// Delete the objects of its bundles, as far as the deletion guard lets them go
+    /// Also delete the objects of its bundles; the deletion guard still applies
     #[arg(long)]
     delete_objects: bool,
-    /// Forget it at once: its objects stay and keep their marks
+    /// Forget the cluster immediately, without waiting for its spoke; its objects keep Drover's labels and annotations
     #[arg(long, conflicts_with = "delete_objects")]
     now: bool,
 }
 
-/// Sends the command and says what will happen.
-///
-/// # Errors
-/// What went wrong and what to do next.
 pub async fn run(client: Client, arguments: Remove) -> Result<ExitCode> {
     let Remove { part, delete_objects, now } = arguments;
     let command = |cluster| Command::RemoveCluster(RemoveCluster { cluster, delete_objects, now });

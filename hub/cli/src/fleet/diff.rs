@@ -1,4 +1,4 @@
-//! `drover diff CLUSTER BUNDLE`: what is live against what is bound, as the cluster's spoke sees it now.
+//! `drover diff`: compares a bundle's live objects with the desired state, using the cluster's spoke.
 
 use std::fmt::Write;
 use std::process::ExitCode;
@@ -12,21 +12,17 @@ use crate::output::table::{Look, Tone};
 use crate::output::{Output, count, push_line};
 use crate::programs::full_bundle;
 
-/// Arguments of `drover diff`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The cluster
+    /// Cluster name
     cluster: String,
-    /// The bundle: SOURCE/BUNDLE, or BUNDLE of the source main
+    /// Bundle, as SOURCE/NAME, or NAME for the source "main"
     bundle: String,
     #[command(flatten)]
     output: Output,
 }
 
-/// Asks and shows the answer; the exit code says whether anything differs.
-///
-/// # Errors
-/// What went wrong and what to do next. No answer has a code of its own: 1 means that something differs.
+/// Prints the diff. Exit code 1 means that something differs, so a refused request gets its own exit code.
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let bundle = full_bundle(&arguments.bundle);
     let answer = client.diff(&arguments.cluster, &bundle).await.map_err(|error| match error {
@@ -39,7 +35,7 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     Ok(if is_clean { ExitCode::SUCCESS } else { ExitCode::from(1) })
 }
 
-/// Object by object, then how many there are.
+/// Formats each differing object, followed by a summary line.
 #[must_use]
 pub fn text(diff: &Diff, look: Look) -> String {
     let mut text = String::new();
@@ -47,35 +43,34 @@ pub fn text(diff: &Diff, look: Look) -> String {
         write_object(&mut text, object, look);
     }
     if diff.objects.is_empty() {
-        let _ = write!(text, "nothing differs: {} as bound", count(diff.same, "object"));
+        let _ = write!(text, "no differences: {} in sync", count(diff.same, "object"));
     } else {
         let differing = count(diff.objects.len() as u64, "object");
-        let _ = write!(text, "{differing} not as bound, {} as bound", diff.same);
+        let _ = write!(text, "{differing} out of sync, {} in sync", diff.same);
     }
     if diff.unseen > 0 {
-        let _ = write!(text, ", {} not looked at: too many, or not in time", diff.unseen);
+        let _ = write!(text, ", {} not checked (object or time limit reached)", diff.unseen);
     }
     let _ = writeln!(text, ", generation {}", diff.generation);
     text
 }
 
-// Writing to a string has no way to fail.
 fn write_object(text: &mut String, object: &DiffObject, look: Look) {
-    let paint = |words: String, tone: Tone| tone.paint(&words, look.has_colour);
+    let paint = |line: String, tone: Tone| tone.paint(&line, look.has_colour);
     let name = proto_model::printable::line(&object.object);
     match object.change.as_str() {
         "missing" => {
-            let _ = writeln!(text, "{}", paint(format!("+ {name}: is missing, and would be made"), Tone::Good));
+            let _ = writeln!(text, "{}", paint(format!("+ {name}: missing, would be created"), Tone::Good));
         }
         "unwanted" => {
-            let _ = writeln!(text, "{}", paint(format!("- {name}: is no longer wanted, and would go"), Tone::Bad));
+            let _ = writeln!(text, "{}", paint(format!("- {name}: no longer desired, would be deleted"), Tone::Bad));
         }
         "unknown" => {
             let why = object.message.as_deref().unwrap_or_default();
-            let _ = writeln!(text, "{}", paint(format!("? {name}: cannot be told: {why}"), Tone::Busy));
+            let _ = writeln!(text, "{}", paint(format!("? {name}: cannot be compared: {why}"), Tone::Busy));
         }
         _ => {
-            let _ = writeln!(text, "--- {name} live\n+++ {name} bound");
+            let _ = writeln!(text, "--- {name} live\n+++ {name} desired");
             for field in &object.fields {
                 push_line(text, &format!("@@ {} @@", field.pointer));
                 if let Some(live) = &field.live {

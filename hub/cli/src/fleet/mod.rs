@@ -1,4 +1,4 @@
-//! What is asked about the fleet: how it stands and why.
+//! Commands that inspect or suspend the clusters and bundles of a running fleet.
 
 pub mod diff;
 pub mod explain;
@@ -9,7 +9,7 @@ pub mod suspend;
 
 use crate::output::table::Tone;
 
-/// The tone of a sync or health word.
+/// The colour of a sync or health state.
 #[must_use]
 pub fn tone(word: &str) -> Tone {
     match word {
@@ -19,7 +19,7 @@ pub fn tone(word: &str) -> Tone {
     }
 }
 
-/// A commit id or digest as people read it.
+/// Abbreviates a commit id or digest.
 #[must_use]
 pub fn short(id: &str) -> &str {
     id.get(..8).unwrap_or(id)

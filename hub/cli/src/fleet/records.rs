@@ -1,13 +1,12 @@
-//! Tables of join tokens and of what operators did.
+//! Tables for `drover get tokens` and `drover get audit`.
 
 use crate::output::record::{Audit, Token};
 use crate::output::table::{Cell, Look, Table};
 use crate::output::time;
 
-/// The join tokens.
 #[must_use]
 pub fn tokens_table(tokens: &[Token], look: Look) -> Table {
-    let mut table = Table::new(&["TOKEN", "NAMES", "LABELS", "USED", "LEFT", "EXPIRES"]);
+    let mut table = Table::new(&["TOKEN", "NAMES", "LABELS", "USED", "REMAINING", "EXPIRES"]);
     for token in tokens {
         let labels: Vec<String> = token.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
         table.push(vec![
@@ -22,16 +21,15 @@ pub fn tokens_table(tokens: &[Token], look: Look) -> Table {
     table
 }
 
-/// What operators did, oldest first.
 #[must_use]
 pub fn audit_table(audit: &[Audit], look: Look) -> Table {
-    let mut table = Table::new(&["AGE", "WHO", "WHAT", "WHY"]);
-    for line in audit {
+    let mut table = Table::new(&["AGE", "OPERATOR", "ACTION", "REASON"]);
+    for entry in audit {
         table.push(vec![
-            Cell::from(time::age(line.unix_millis, look.now_unix_millis)),
-            Cell::from(&line.who),
-            Cell::from(&line.what),
-            Cell::from(line.why.as_deref().unwrap_or_default()),
+            Cell::from(time::age(entry.unix_millis, look.now_unix_millis)),
+            Cell::from(&entry.who),
+            Cell::from(&entry.what),
+            Cell::from(entry.why.as_deref().unwrap_or_default()),
         ]);
     }
     table

@@ -1,4 +1,4 @@
-//! `drover suspend` and `drover resume`: a bundle in a cluster, or the whole cluster, is left alone for a while.
+//! `drover suspend` and `drover resume`: temporarily stop all changes to a cluster, or to one bundle in it.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -11,51 +11,41 @@ use crate::client::Client;
 use crate::output::{self, Output, document, time};
 use crate::programs::full_bundle;
 
-/// Arguments of `drover suspend`.
 #[derive(clap::Args)]
 pub struct Suspend {
-    /// The cluster
+    /// Cluster name
     cluster: String,
-    /// The bundle: SOURCE/BUNDLE, or BUNDLE of the source main [default: the whole cluster]
+    /// Bundle, as SOURCE/NAME, or NAME for the source "main" [default: the whole cluster]
     bundle: Option<String>,
-    /// For how long, as 30m, 2h or 1d; it ends by itself
-    #[arg(long = "for", value_name = "SPAN", value_parser = time::parse_span)]
+    /// How long to suspend, such as 30m, 2h or 1d; at most 30 days
+    #[arg(long = "for", value_name = "DURATION", value_parser = time::parse_span)]
     span: Duration,
-    /// Why, for the record and for whoever looks at the cluster
+    /// Reason to record in the audit log and show in the cluster's status
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
     #[command(flatten)]
     output: Output,
 }
 
-/// Arguments of `drover resume`.
 #[derive(clap::Args)]
 pub struct Resume {
-    /// The cluster
+    /// Cluster name
     cluster: String,
-    /// The bundle: SOURCE/BUNDLE, or BUNDLE of the source main [default: the cluster as a whole]
+    /// Bundle, as SOURCE/NAME, or NAME for the source "main" [default: the suspension of the whole cluster]
     bundle: Option<String>,
-    /// Why, for the record
+    /// Reason to record in the audit log
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
     #[command(flatten)]
     output: Output,
 }
 
-/// Begins a suspension.
-///
-/// # Errors
-/// What went wrong and what to do next.
 pub async fn suspend(client: Client, arguments: Suspend) -> Result<ExitCode> {
     let Suspend { cluster, bundle, span, reason, output } = arguments;
     let command = wire::Suspend { cluster, bundle: full(bundle.as_deref()), span_secs: span.as_secs() };
     send(client, Command::Suspend(command), &reason, output).await
 }
 
-/// Ends one before its time.
-///
-/// # Errors
-/// What went wrong and what to do next.
 pub async fn resume(client: Client, arguments: Resume) -> Result<ExitCode> {
     let Resume { cluster, bundle, reason, output } = arguments;
     let command = wire::Resume { cluster, bundle: full(bundle.as_deref()) };

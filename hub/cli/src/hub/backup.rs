@@ -1,4 +1,4 @@
-//! `drover hub backup|restore|resume`: a hub in one file, and back.
+//! `drover hub backup`, `restore` and `resume`: disaster recovery for the hub.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -18,21 +18,19 @@ use crate::output::time::rfc3339;
 use crate::output::{self, Output, document};
 use crate::programs::Program;
 
-/// Arguments of `drover hub backup`.
 #[derive(clap::Args)]
 pub struct Backup {
-    /// Where to write it, in place of what is there; `-` is stdout
+    /// File to write, or `-` for stdout; an existing file is replaced
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Why, for the record
+    /// Reason to record in the audit log
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
 }
 
-/// Arguments of `drover hub restore`.
 #[derive(clap::Args)]
 pub struct Restore {
-    /// The backup, or `-` to read it from stdin
+    /// Backup file, or `-` for stdin
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
@@ -41,42 +39,38 @@ pub struct Restore {
     output: Output,
 }
 
-/// Arguments of `drover hub resume`.
 #[derive(clap::Args)]
 pub struct Resume {
-    /// Why, for the record
+    /// Reason to record in the audit log
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
     #[command(flatten)]
     output: Output,
 }
 
-/// Takes a backup. What was there is replaced once all has arrived.
-///
-/// # Errors
-/// What went wrong and what to do next.
+/// Downloads a backup. An existing file is replaced only after the download is complete.
 pub async fn backup(mut client: Client, arguments: Backup) -> Result<ExitCode> {
     let parts = client.backup(&arguments.reason).await?;
     let bytes = if arguments.file.as_os_str() == "-" {
         write(parts, io::stdout().lock()).await?
     } else {
-        let (to, new) = (&arguments.file, beside(&arguments.file));
-        let file = private(&new).with_context(|| format!("cannot write {}", new.display()))?;
+        let (target, partial) = (&arguments.file, beside(&arguments.file));
+        let file = private(&partial).with_context(|| format!("cannot write {}", partial.display()))?;
         let written = match write(parts, &file).await {
             Ok(bytes) => {
-                let kept = file.sync_all().and_then(|()| std::fs::rename(&new, to));
-                kept.with_context(|| format!("cannot write {}", to.display())).map(|()| bytes)
+                let saved = file.sync_all().and_then(|()| std::fs::rename(&partial, target));
+                saved.with_context(|| format!("cannot write {}", target.display())).map(|()| bytes)
             }
             Err(error) => Err(error),
         };
         if written.is_err() {
-            // Half of it has the hub's keys in it.
-            let _ = std::fs::remove_file(&new);
+            // Even a partial backup can contain the hub's keys.
+            let _ = std::fs::remove_file(&partial);
         }
         written?
     };
     output::tell(&format!(
-        "{} KiB. It holds the hub's keys and every Secret that it deploys: keep it as you keep those",
+        "Wrote {} KiB. The backup contains the hub's private keys and every Secret it deploys; store it securely.",
         bytes.div_ceil(1024)
     ));
     Ok(ExitCode::SUCCESS)
@@ -103,36 +97,30 @@ fn private(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(path)
 }
 
-/// Makes a hub from a backup, with the hub's own program.
-///
-/// # Errors
-/// A context is there already, the backup is not whole, or the program is not there.
+/// Creates a hub from a backup by running `drover-hub restore`.
 pub fn restore(arguments: &Restore, context: Option<PathBuf>) -> Result<ExitCode> {
     let Some(Made { answer, dir, context }) = arguments.place.make("restore", Some(&arguments.file), context)? else {
         return Ok(ExitCode::FAILURE);
     };
-    let made = HubRestored {
+    let restored = HubRestored {
         hub_id: answer["hub_id"].as_str().unwrap_or_default().to_owned(),
         context,
         state: rfc3339(answer["state_unix_millis"].as_u64().unwrap_or_default()),
         clusters: answer["clusters"].as_u64().unwrap_or_default(),
     };
-    let (hub_id, state, clusters) = (&made.hub_id, made.state.as_deref().unwrap_or("-"), made.clusters);
-    arguments
-        .output
-        .show(&made, |_| format!("restored hub {hub_id} in {dir}, with {clusters} clusters, as it was on {state}\n"))?;
+    let (hub_id, state, clusters) = (&restored.hub_id, restored.state.as_deref().unwrap_or("-"), restored.clusters);
+    arguments.output.show(&restored, |_| {
+        format!("restored hub {hub_id} in {dir} with {clusters} clusters, from the state of {state}\n")
+    })?;
     let name = Program::Hub.name();
     output::tell(&format!(
-        "Next: {name} run --dir {dir} --listen ADDRESS:PORT, with the arguments that it had. It asks the clusters what \
-         they hold, and moves nothing until `drover hub resume`"
+        "Next: run `{name} run --dir {dir} --listen ADDRESS:PORT` with the hub's previous arguments. The hub \
+             collects the current state of each cluster and deploys nothing until you run `drover hub resume`."
     ));
     Ok(ExitCode::SUCCESS)
 }
 
-/// Lets a hub go on that came back with an older state.
-///
-/// # Errors
-/// What went wrong and what to do next.
+/// Takes a restored or recovered hub out of recovery mode.
 pub async fn resume(mut client: Client, arguments: Resume) -> Result<ExitCode> {
     let answer = client.execute(Command::ResumeHub(ResumeHub {}), &arguments.reason).await?;
     output::done(arguments.output, document::Done { applied_index: answer.applied_index, message: answer.message })

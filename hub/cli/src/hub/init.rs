@@ -1,4 +1,4 @@
-//! `drover hub init`: makes a hub, with the hub's own program.
+//! `drover hub init`: creates a hub by running `drover-hub init`.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -9,7 +9,6 @@ use super::made::{Made, Place};
 use crate::output::{self, Output, document};
 use crate::programs::Program;
 
-/// Arguments of `drover hub init`.
 #[derive(clap::Args)]
 pub struct Arguments {
     #[command(flatten)]
@@ -18,17 +17,13 @@ pub struct Arguments {
     output: Output,
 }
 
-/// Runs `drover-hub init`; the administrator's context goes where this program looks for it.
-///
-/// # Errors
-/// A context is there already, or the program is not.
 pub fn run(arguments: &Arguments, context: Option<PathBuf>) -> Result<ExitCode> {
     let Some(Made { answer, dir, context }) = arguments.place.make("init", None, context)? else {
         return Ok(ExitCode::FAILURE);
     };
-    let made = document::HubMade { hub_id: answer["hub_id"].as_str().unwrap_or_default().to_owned(), context };
-    arguments.output.show(&made, |_| {
-        format!("made hub {} in {dir}\nyou are its first administrator: {}\n", made.hub_id, made.context)
+    let created = document::HubMade { hub_id: answer["hub_id"].as_str().unwrap_or_default().to_owned(), context };
+    arguments.output.show(&created, |_| {
+        format!("created hub {} in {dir}\nwrote the admin context to {}\n", created.hub_id, created.context)
     })?;
     let name = Program::Hub.name();
     output::tell(&format!("Next: {name} run --dir {dir} --listen ADDRESS:PORT --source URL|PATH"));

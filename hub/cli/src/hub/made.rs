@@ -1,4 +1,4 @@
-//! Hubs that the hub's own program makes, and the administrator's context for them.
+//! Runs `drover-hub init` or `drover-hub restore` to create a hub directory and the first admin context.
 
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
@@ -11,33 +11,34 @@ use crate::context;
 use crate::output;
 use crate::programs::Program;
 
-/// Where a hub is made.
 #[derive(clap::Args)]
 pub(super) struct Place {
-    /// The hub's directory, which must be new or empty
+    /// Data directory for the hub; must be new or empty
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// Where spokes and operators will reach the hub, HOST:PORT, several with commas
+    /// Addresses at which spokes and operators will reach the hub, separated by commas
     #[arg(long, value_name = "HOST:PORT", required = true, value_delimiter = ',')]
     advertise: Vec<String>,
 }
 
-/// A hub that was made.
 pub(super) struct Made {
-    /// What the program said.
+    /// The JSON that `drover-hub` printed.
     pub(super) answer: serde_json::Value,
-    /// Its directory, as a word for a shell.
+    /// The data directory, quoted for a shell.
     pub(super) dir: String,
-    /// The administrator's context.
+    /// Path of the admin context file.
     pub(super) context: String,
 }
 
 impl Place {
-    /// Runs the program with a verb; the context goes where this program looks for it. `None`: it said why not.
-    ///
-    /// # Errors
-    /// A context is there already, or the program is not.
-    pub(super) fn make(&self, verb: &str, from: Option<&Path>, context: Option<PathBuf>) -> Result<Option<Made>> {
+    /// Runs `drover-hub <subcommand>`, which writes the admin context to `context` or the default path. Returns `None`
+    /// if it failed; it has then printed its own error.
+    pub(super) fn make(
+        &self,
+        subcommand: &str,
+        backup: Option<&Path>,
+        context: Option<PathBuf>,
+    ) -> Result<Option<Made>> {
         let program = Program::Hub.path()?;
         let context = match context {
             Some(path) => path,
@@ -45,7 +46,8 @@ impl Place {
         };
         if context.exists() {
             bail!(
-                "{} belongs to another hub, and its key would be lost\nname another file with --context FILE",
+                "context file {} already exists, and overwriting it would lose its private key\nchoose \
+                     another file with --context FILE",
                 context.display()
             );
         }
@@ -54,20 +56,20 @@ impl Place {
                 .recursive(true)
                 .mode(0o700)
                 .create(folder)
-                .with_context(|| format!("cannot make {}", folder.display()))?;
+                .with_context(|| format!("cannot create {}", folder.display()))?;
         }
         let mut command = Command::new(&program);
-        command.arg(verb).arg("--dir").arg(&self.dir);
+        command.arg(subcommand).arg("--dir").arg(&self.dir);
         command.arg("--advertise").arg(self.advertise.join(","));
-        command.arg("--context").arg(&context).args(from);
-        // A backup may come through a pipe.
+        command.arg("--context").arg(&context).args(backup);
+        // `restore -` reads the backup from stdin.
         command.stdin(Stdio::inherit()).stderr(Stdio::inherit());
-        let made = command.output().with_context(|| format!("cannot run {}", program.display()))?;
-        if !made.status.success() {
+        let result = command.output().with_context(|| format!("cannot run {}", program.display()))?;
+        if !result.status.success() {
             return Ok(None);
         }
-        let answer: serde_json::Value = serde_json::from_slice(&made.stdout)
-            .with_context(|| format!("{} did not say what it made", program.display()))?;
+        let answer: serde_json::Value = serde_json::from_slice(&result.stdout)
+            .with_context(|| format!("{} did not print valid JSON", program.display()))?;
         let context = answer["context"].as_str().unwrap_or_default().to_owned();
         Ok(Some(Made { answer, dir: output::shell_word(&self.dir), context }))
     }

@@ -1,4 +1,4 @@
-//! `drover hub`: what is done to a hub as a whole.
+//! `drover hub`: creates, backs up and restores a hub, and manages its replicas.
 
 pub mod backup;
 pub mod init;
@@ -14,29 +14,26 @@ use clap::Subcommand;
 use crate::client::Client;
 use crate::context::Context;
 
-/// What to do.
 #[derive(Subcommand)]
 pub enum Verb {
-    /// Make a hub: its id, its keys and the first administrator's context
+    /// Create a hub: its id, its keys and the first admin context
     Init(init::Arguments),
-    /// Show the replicas of the hub: who leads, and who is behind
+    /// Show the hub's replicas, the leader and replication lag
+    ///
+    /// Exits 1 if a replica is unreachable or there is no leader.
     Status(replicas::Status),
-    /// Make a token with which a further replica joins
+    /// Create a token that lets one new replica join the hub
     Add(replicas::Add),
-    /// Remove a replica for good
+    /// Permanently remove a replica
     Remove(replicas::Remove),
-    /// Write the hub into one file: the state of the fleet, all that it deploys, and its keys
+    /// Back up the fleet state, all deployed manifests and the hub's keys to one file
     Backup(backup::Backup),
-    /// Make a hub from a backup; it moves nothing until it is resumed
+    /// Create a hub from a backup; it deploys nothing until `drover hub resume`
     Restore(backup::Restore),
-    /// Let a hub go on that came back with an older state
+    /// Let a restored or recovered hub start deploying again
     Resume(backup::Resume),
 }
 
-/// Does it.
-///
-/// # Errors
-/// What went wrong and what to do next.
 pub async fn run(verb: Verb, context: Option<PathBuf>) -> Result<ExitCode> {
     let client = || Ok::<_, anyhow::Error>(Client::new(Context::load(context.as_deref())?));
     match verb {

@@ -1,4 +1,4 @@
-//! `drover hub status|add|remove`: the replicas of a hub.
+//! `drover hub status`, `add` and `remove`: lists and changes the hub's replicas.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -15,33 +15,30 @@ use crate::output::time::parse_span;
 use crate::output::{self, Output, document};
 use crate::programs::Program;
 
-/// Arguments of `drover hub status`.
 #[derive(clap::Args)]
 pub struct Status {
     #[command(flatten)]
     output: Output,
 }
 
-/// Arguments of `drover hub add`.
 #[derive(clap::Args)]
 pub struct Add {
-    /// How long the token is good for
+    /// How long the token is valid
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_span)]
     ttl: Duration,
-    /// Why, for the record
+    /// Reason to record in the audit log
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
     #[command(flatten)]
     output: Output,
 }
 
-/// Arguments of `drover hub remove`.
 #[derive(clap::Args)]
 pub struct Remove {
-    /// The replica, as `drover hub status` shows it
+    /// Replica id, as shown by `drover hub status`
     #[arg(value_name = "REPLICA", value_parser = parse_id)]
     replica: u64,
-    /// Why, for the record
+    /// Reason to record in the audit log
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
     #[command(flatten)]
@@ -49,37 +46,34 @@ pub struct Remove {
 }
 
 fn parse_id(text: &str) -> Result<u64> {
-    u64::from_str_radix(text, 16).context("a replica has 16 hexadecimal digits; `drover hub status` shows them")
+    u64::from_str_radix(text, 16)
+        .context("expected a replica id of 16 hexadecimal digits, as shown by `drover hub status`")
 }
 
-/// Shows the replicas. The exit code says whether all answer.
-///
-/// # Errors
-/// What went wrong and what to do next.
+/// Lists the replicas. Exits 1 if one is unreachable or there is no leader.
 pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
     let answer = client.get(What::Replicas(GetReplicas {})).await?;
     let replicas: Vec<Replica> = answer.replicas.into_iter().map(Replica::from).collect();
-    let is_well = replicas.iter().all(|replica| replica.answers) && replicas.iter().any(|one| one.role == "leader");
+    let is_healthy = replicas.iter().all(|replica| replica.answers) && replicas.iter().any(|one| one.role == "leader");
     let document = Replicas { applied_index: answer.applied_index, replicas };
     arguments.output.show(&document, |look| table(&document.replicas).text(look))?;
-    Ok(if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The replicas of a hub.
 #[must_use]
 pub fn table(replicas: &[Replica]) -> Table {
     let newest = replicas.iter().filter_map(|replica| replica.entry).max().unwrap_or_default();
-    let mut table = Table::new(&["REPLICA", "ROLE", "ANSWERS", "ENTRY", "BEHIND", "CLUSTERS", "ADDRESS"]);
+    let mut table = Table::new(&["REPLICA", "ROLE", "REACHABLE", "INDEX", "LAG", "CLUSTERS", "ADDRESS"]);
     for replica in replicas {
-        let (answers, tone) = if replica.answers { ("yes", Tone::Good) } else { ("no", Tone::Bad) };
+        let (reachable, tone) = if replica.answers { ("yes", Tone::Good) } else { ("no", Tone::Bad) };
         let entry = replica.entry.map(|entry| entry.to_string());
-        let behind = replica.entry.map(|entry| (newest - entry).to_string());
+        let lag = replica.entry.map(|entry| (newest - entry).to_string());
         table.push(vec![
             Cell::from(&replica.replica),
             Cell::new(&replica.role, if replica.role == "learner" { Tone::Busy } else { Tone::Plain }),
-            Cell::new(answers, tone),
+            Cell::new(reachable, tone),
             Cell::or_dash(entry.as_deref()),
-            Cell::or_dash(behind.as_deref()),
+            Cell::or_dash(lag.as_deref()),
             Cell::from(replica.clusters.to_string()),
             Cell::or_dash(replica.address.as_deref()),
         ]);
@@ -87,10 +81,7 @@ pub fn table(replicas: &[Replica]) -> Table {
     table
 }
 
-/// Makes a token and prints it; how to use it goes to stderr.
-///
-/// # Errors
-/// What went wrong and what to do next.
+/// Creates a replica token and prints it to stdout. Usage instructions go to stderr.
 pub async fn add(mut client: Client, arguments: Add) -> Result<ExitCode> {
     let command = AddReplica { ttl_secs: arguments.ttl.as_secs() };
     let answer = client.execute(Command::AddReplica(command), &arguments.reason).await?;
@@ -98,18 +89,14 @@ pub async fn add(mut client: Client, arguments: Add) -> Result<ExitCode> {
     arguments.output.show(&document, |_| format!("{}\n", document.token))?;
     let name = Program::Hub.name();
     output::tell(&format!(
-        "The token is shown this once, and gives away the hub's keys: keep it as you would keep them. On the new machine \
-         run\n  \
-         {name} join --dir DIR --advertise HOST:PORT --token TOKEN\n  \
-         {name} run --dir DIR --listen ADDRESS:PORT, with the other arguments that the other replicas have"
+        "The token is shown only once and gives access to the hub's private keys, so keep it secret. On the new \
+        machine, run:\n  \
+        {name} join --dir DIR --advertise HOST:PORT --token TOKEN\n  \
+        {name} run --dir DIR --listen ADDRESS:PORT  # plus the arguments that the other replicas use"
     ));
     Ok(ExitCode::SUCCESS)
 }
 
-/// Removes a replica.
-///
-/// # Errors
-/// What went wrong and what to do next.
 pub async fn remove(mut client: Client, arguments: Remove) -> Result<ExitCode> {
     let command = RemoveReplica { replica: arguments.replica };
     let answer = client.execute(Command::RemoveReplica(command), &arguments.reason).await?;

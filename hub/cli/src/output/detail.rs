@@ -1,5 +1,5 @@
-//! The documents that go down to single values: where variables come from, and what of a bundle differs. They are held
-//! to the same rules as those of `document`.
+//! JSON documents for variable origins, suspensions and live diffs. The compatibility rules of [`super::document`]
+//! apply.
 
 use proto_wire::control as wire;
 use schemars::JsonSchema;
@@ -8,53 +8,53 @@ use serde::Serialize;
 use super::time::rfc3339;
 use crate::view;
 
-/// Where a variable's value comes from.
+/// A variable's value and where it is set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Variable {
-    /// Full name of the bundle that binds it.
+    /// Full name of the bundle that uses the variable.
     pub bundle: String,
-    /// Its name.
+    /// Variable name.
     pub name: String,
-    /// Its value, as text; null: nothing gives it one.
+    /// Effective value, as text; null if the variable is not set.
     pub value: Option<String>,
-    /// What kind of place gives the value: default, VariableSet NAME, override N, Cluster NAME or the cluster itself;
-    /// null: none.
+    /// Where the value is set: default, VariableSet NAME, override N, Cluster NAME or the cluster itself; null if the
+    /// variable is not set.
     pub origin: Option<String>,
-    /// The file where the value stands, relative to the source's path; null: none.
+    /// File that sets the value, relative to the source's path; null if no file sets it.
     pub file: Option<String>,
-    /// Its line, from 1; null: none.
+    /// Line in that file, starting at 1; null if unknown.
     pub line: Option<u32>,
-    /// Values that it stands over, the highest first.
+    /// Overridden values, highest precedence first.
     pub overridden: Vec<VariableValue>,
 }
 
-/// A value that another one stands over.
+/// A value that is overridden by one with higher precedence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct VariableValue {
     /// The value, as text.
     pub value: String,
-    /// What kind of place gives it.
+    /// Where the value is set.
     pub origin: String,
-    /// The file where it stands, relative to the source's path; null: none.
+    /// File that sets the value, relative to the source's path; null if no file sets it.
     pub file: Option<String>,
-    /// Its line, from 1; null: none.
+    /// Line in that file, starting at 1; null if unknown.
     pub line: Option<u32>,
 }
 
-/// Somebody wants a bundle to be left alone for a while.
+/// A temporary stop of all changes to a bundle or cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Suspension {
-    /// Where it was made: hub or cluster.
+    /// Where the suspension was created: hub or cluster.
     pub at: String,
-    /// Of the cluster as a whole; false as well where that is unknown.
+    /// Whether it covers the whole cluster; also false if unknown.
     pub whole_cluster: bool,
-    /// When it ends; null: the message alone says it.
+    /// When it ends; null if only `message` has this information.
     pub until: Option<String>,
-    /// Who made it; null: the message alone says it.
+    /// Who created it; null if only `message` has this information.
     pub by: Option<String>,
-    /// Why; null: the message alone says it, or nobody did.
+    /// The reason given; null if there is none or only `message` has it.
     pub reason: Option<String>,
-    /// All of it, for people, with how it is ended.
+    /// Human-readable description, including how to end the suspension.
     pub message: String,
 }
 
@@ -71,48 +71,49 @@ impl From<&view::Suspension> for Suspension {
     }
 }
 
-/// `drover diff`
+/// Output of `drover diff`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Diff {
-    /// The cluster.
+    /// Cluster name.
     pub cluster: String,
-    /// Full name of the bundle, source/bundle.
+    /// Full bundle name, source/bundle.
     pub bundle: String,
-    /// The generation in which the cluster got what was compared.
+    /// The generation in which the cluster was assigned the compared variant.
     pub generation: u64,
-    /// SHA-256 of what was compared, in hexadecimal; null: the bundle goes away.
+    /// SHA-256 of the compared variant, in hexadecimal; null if the bundle is being removed.
     pub variant: Option<String>,
-    /// What is not as bound.
+    /// Objects that differ from the desired state or could not be compared.
     pub objects: Vec<DiffObject>,
-    /// Objects that are as bound.
+    /// Number of objects that match the desired state.
     pub same: u64,
-    /// Objects that were not looked at: too many, or not in time.
+    /// Number of objects that were not checked because the object or time limit was reached.
     pub unseen: u64,
 }
 
-/// An object that is not as bound.
+/// An object that differs from the desired state or could not be compared.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct DiffObject {
     /// Kind, namespace and name.
     pub object: String,
-    /// missing, unwanted, fields or unknown.
+    /// One of: missing (would be created), unwanted (would be deleted), fields (would be updated), unknown (could not
+    /// be compared).
     pub change: String,
-    /// What an apply would change.
+    /// Fields that an apply would change.
     pub fields: Vec<DiffField>,
-    /// Fields beyond those listed.
+    /// Number of changed fields that are not listed.
     pub fields_more: u64,
-    /// Why it cannot be told; null: it can.
+    /// Why the object could not be compared; otherwise null.
     pub message: Option<String>,
 }
 
 /// A field that an apply would change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct DiffField {
-    /// JSON pointer.
+    /// JSON pointer to the field.
     pub pointer: String,
-    /// What is live, as JSON in a text, cut at 512 bytes; *** in Secrets; null: nothing.
+    /// Live value as JSON text, truncated to 512 bytes; *** in Secrets; null if the field is absent.
     pub live: Option<String>,
-    /// What it would be; null: nothing.
+    /// Desired value, in the same format; null if the field would be removed.
     pub bound: Option<String>,
 }
 
@@ -138,7 +139,6 @@ impl From<&view::Given> for VariableValue {
 }
 
 impl Diff {
-    /// From what the hub answers.
     #[must_use]
     pub fn of(cluster: String, bundle: String, answer: wire::DiffResponse) -> Self {
         Self {
@@ -154,22 +154,22 @@ impl Diff {
 }
 
 impl From<wire::ObjectDiff> for DiffObject {
-    fn from(found: wire::ObjectDiff) -> Self {
+    fn from(diff: wire::ObjectDiff) -> Self {
         use wire::object_diff::Kind;
-        let change = match found.kind() {
+        let change = match diff.kind() {
             Kind::Missing => "missing",
             Kind::Unwanted => "unwanted",
             Kind::Fields => "fields",
-            // What a later hub says is not understood here.
+            // A newer hub may send a kind that this version does not know.
             Kind::Unknown | Kind::Unspecified => "unknown",
         };
         let field = |one: wire::FieldDiff| DiffField { pointer: one.pointer, live: one.live, bound: one.bound };
         Self {
-            object: found.object,
+            object: diff.object,
             change: change.into(),
-            fields: found.fields.into_iter().map(field).collect(),
-            fields_more: found.fields_more,
-            message: Some(found.message).filter(|message| !message.is_empty()),
+            fields: diff.fields.into_iter().map(field).collect(),
+            fields_more: diff.fields_more,
+            message: Some(diff.message).filter(|message| !message.is_empty()),
         }
     }
 }

@@ -1,5 +1,7 @@
-//! The documents of `-o json` and `-o yaml`. Their shapes are fixed: docs/schemas/cli is made from these types, and
-//! a field is only ever added. Absent things are `null`, times are RFC 3339 in UTC, words are those of the table.
+//! The documents that `-o json` and `-o yaml` print.
+//!
+//! They are a public API: docs/schemas/cli is generated from these types, and fields may be added but never renamed or
+//! removed. Absent values are `null`, and times are RFC 3339 in UTC.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -9,323 +11,323 @@ use super::record::Recovery;
 use super::time::rfc3339;
 use crate::view;
 
-/// `drover status`
+/// Output of `drover status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Status {
-    /// The entry of the hub's log that this shows.
+    /// Index of the last hub log entry that this output reflects.
     pub applied_index: u64,
-    /// Sources, by name.
+    /// Sources, sorted by name.
     pub sources: Vec<StatusSource>,
-    /// Clusters, by name.
+    /// Clusters, sorted by name.
     pub clusters: Vec<StatusCluster>,
-    /// Why nothing moves, where the hub came back with an older state; null: it decides.
+    /// Set while a restored or recovered hub waits for `drover hub resume`; otherwise null.
     pub recovery: Option<Recovery>,
 }
 
-/// A source, in short.
+/// Summary of a Git source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct StatusSource {
-    /// Its name.
+    /// Source name.
     pub source: String,
-    /// The accepted head, in full; null: none yet.
+    /// Full id of the accepted head commit; null if none has been accepted yet.
     pub commit: Option<String>,
-    /// What is wrong in it and holds something.
+    /// Defects that block deployment. Notes are not included.
     pub defects: Vec<Defect>,
-    /// Defects beyond those that the hub lists.
+    /// Number of defects that are not listed.
     pub defects_more: u64,
-    /// Why the last fetch failed; null: it went well.
+    /// Error of the last fetch; null if it succeeded.
     pub error: Option<String>,
-    /// A head that waits for `drover source approve`; null: none.
+    /// Head commit that rewrites history and is waiting for `drover source approve`; otherwise null.
     pub rewind_commit: Option<String>,
 }
 
-/// Something wrong in a source.
+/// An error in a source's files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Defect {
-    /// The file.
+    /// File path.
     pub file: String,
-    /// The line, from 1; null: the file as a whole.
+    /// Line number, starting at 1; null if the defect applies to the whole file.
     pub line: Option<u32>,
-    /// What is wrong.
+    /// Description of the defect.
     pub message: String,
 }
 
-/// A cluster, in short.
+/// Summary of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct StatusCluster {
-    /// Its name.
+    /// Cluster name.
     pub cluster: String,
-    /// Whether its spoke is connected.
+    /// Whether the cluster's spoke is connected.
     pub connected: bool,
-    /// A number that rises by one per change of its assignments.
+    /// Increases by one each time the cluster's assignments change.
     pub generation: u64,
-    /// What runs there or should, by name.
+    /// Bundles that run or should run in the cluster, sorted by name.
     pub bundles: Vec<StatusBundle>,
-    /// Why nothing moves there; null: nothing keeps it.
+    /// Why all changes to the cluster are blocked; null if they are not.
     pub hold: Option<String>,
 }
 
-/// A bundle in a cluster.
+/// Status of a bundle in one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct StatusBundle {
-    /// Full name, source/bundle.
+    /// Full bundle name, source/bundle.
     pub bundle: String,
-    /// The newest commit whose content is assigned, in full; null: nothing is.
+    /// Full id of the newest commit whose content is assigned; null if nothing is assigned.
     pub commit: Option<String>,
-    /// SHA-256 of what is assigned, in hexadecimal; null: nothing is.
+    /// SHA-256 of the assigned variant, in hexadecimal; null if nothing is assigned.
     pub variant: Option<String>,
-    /// Pending, Applying, Applied, Waiting, Failed or Removing.
+    /// One of: Pending, Applying, Applied, Waiting, Failed, Removing.
     pub sync: String,
-    /// Progressing, Healthy, Degraded or Unknown.
+    /// One of: Progressing, Healthy, Degraded, Unknown.
     pub health: String,
-    /// Somebody changed an object and it was not put right yet.
+    /// Whether an object was changed outside Drover and has not been corrected yet.
     pub drifted: bool,
-    /// The spoke keeps its hands off, or shall as soon as it is told.
+    /// Whether the bundle is suspended, even if the spoke has not received the suspension yet.
     pub suspended: bool,
-    /// Who wants that; empty: nobody.
+    /// Active suspensions.
     pub suspensions: Vec<Suspension>,
-    /// Why it is not at its goal; null: it is, or nothing keeps it.
+    /// Why the bundle is blocked from reaching its goal; null if it is not blocked.
     pub hold: Option<Hold>,
-    /// Objects that it owns there; 0 as well while nothing is known, and since is null.
+    /// Number of objects that the bundle owns in the cluster. Also 0 while unknown, in which case `since` is null.
     pub objects: u64,
-    /// Since when sync and health are so; null: unknown.
+    /// When sync or health last changed; null if unknown.
     pub since: Option<String>,
 }
 
-/// Why a cluster is not at its goal.
+/// The reason why a bundle is blocked from reaching its goal in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Hold {
-    /// One of a closed set, such as guard, dependency or offline.
+    /// Machine-readable kind from a fixed set, such as guard, dependency or offline.
     pub kind: String,
-    /// Since when; null: unknown.
+    /// When the hold began; null if unknown.
     pub since: Option<String>,
-    /// When it ends by itself: a soak, a window, a suspension; null: it does not, or nobody knows.
+    /// When the soak ends, the maintenance window opens or the suspension expires; null if unknown or not applicable.
     pub until: Option<String>,
-    /// Who wants it so; null: nobody in particular.
+    /// The operator who caused the hold; otherwise null.
     pub by: Option<String>,
-    /// Rollouts: the wave that the cluster is in, with its group; else null.
+    /// For rollout holds, the cluster's wave and group; otherwise null.
     pub wave: Option<String>,
-    /// Wave, failed: the wave that is under way, or in which too many failed; else null.
+    /// For kinds wave and failed, the wave that is running or has failed; otherwise null.
     pub behind: Option<String>,
-    /// Slot: how many clusters may be under way at a time; else null.
+    /// For kind slot, how many clusters may update at the same time; otherwise null.
     pub slots: Option<u64>,
-    /// Dependency, owner: the other bundle, by its full name; else null.
+    /// For kinds dependency and owner, the full name of the other bundle; otherwise null.
     pub bundle: Option<String>,
-    /// For people, with what to do next.
+    /// Human-readable description, including the next step.
     pub message: String,
-    /// Guard: what would go, at most 50.
+    /// For kind guard, up to 50 of the objects that would be deleted.
     pub objects: Vec<String>,
-    /// Guard: how many objects would go.
+    /// For kind guard, the total number of objects that would be deleted.
     pub objects_total: u64,
 }
 
-/// `drover get clusters` and `drover cluster list`
+/// Output of `drover get clusters` and `drover cluster list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Clusters {
-    /// The entry of the hub's log that this shows.
+    /// Index of the last hub log entry that this output reflects.
     pub applied_index: u64,
-    /// Clusters, by name.
+    /// Clusters, sorted by name.
     pub clusters: Vec<Cluster>,
 }
 
-/// A cluster.
+/// A cluster in the fleet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Cluster {
-    /// Its name.
+    /// Cluster name.
     pub cluster: String,
-    /// Whether its spoke is connected.
+    /// Whether the cluster's spoke is connected.
     pub connected: bool,
-    /// When its spoke was last heard; null: not since the hub was started.
+    /// When the spoke was last seen; null if not since the hub started.
     pub seen: Option<String>,
-    /// The version of its spoke; null: unknown.
+    /// Version of the spoke; null if unknown.
     pub version: Option<String>,
-    /// Whether a source declares it.
+    /// Whether the cluster is declared in Git.
     pub declared: bool,
-    /// Whether its certificate was revoked.
+    /// Whether the cluster's certificate has been revoked.
     pub revoked: bool,
-    /// Its labels, those of Git before those of its token.
+    /// Cluster labels. Labels from Git take precedence over labels from the join token.
     pub labels: std::collections::BTreeMap<String, String>,
-    /// A number that rises by one per change of its assignments.
+    /// Increases by one each time the cluster's assignments change.
     pub generation: u64,
-    /// The newest generation that its spoke has stored; 0: none, or none told since the hub was started.
+    /// Newest generation that the spoke has stored; 0 if it has acknowledged none since the hub started.
     pub acked_generation: u64,
-    /// A number that rises when another spoke takes the name.
+    /// Increases when a new spoke takes over the cluster's name.
     pub incarnation: u64,
-    /// Bytes of deltas sent in its present session.
+    /// Bytes of deltas sent to the spoke in its current session.
     pub sent_delta_bytes: u64,
-    /// Why nothing moves there; null: nothing keeps it.
+    /// Why all changes to the cluster are blocked; null if they are not.
     pub hold: Option<String>,
-    /// It is on its way out of the fleet.
+    /// Whether the cluster is being removed from the fleet.
     pub leaving: bool,
 }
 
-/// `drover get bundles`
+/// Output of `drover get bundles`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Bundles {
-    /// The entry of the hub's log that this shows.
+    /// Index of the last hub log entry that this output reflects.
     pub applied_index: u64,
-    /// Bundles, by name.
+    /// Bundles, sorted by name.
     pub bundles: Vec<BundleSummary>,
 }
 
-/// A bundle across the fleet. All numbers count clusters.
+/// Status of a bundle across the fleet. All numbers count clusters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct BundleSummary {
-    /// Full name, source/bundle.
+    /// Full bundle name, source/bundle.
     pub bundle: String,
-    /// The commit that asks for it, in full; null: none.
+    /// Full id of the commit that defines the bundle's goal; null if there is none.
     pub commit: Option<String>,
-    /// Its folder in the source.
+    /// The bundle's directory in the source.
     pub path: String,
-    /// Should run it.
+    /// Clusters that should run the bundle.
     pub clusters: u32,
-    /// Of those, are assigned what they should run.
+    /// Clusters that are assigned the content that Git specifies.
     pub current: u32,
-    /// Applied, by what was said last.
+    /// Clusters that last reported Applied.
     pub applied: u32,
-    /// Healthy, and connected.
+    /// Connected clusters that report Healthy.
     pub healthy: u32,
-    /// Have a hold in `drover status`, of whatever kind.
+    /// Clusters with a hold of any kind in `drover status`.
     pub held: u32,
-    /// Failed, by what was said last.
+    /// Clusters that last reported Failed.
     pub failed: u32,
 }
 
-/// `drover get sources` and `drover source list`
+/// Output of `drover get sources` and `drover source list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Sources {
-    /// The entry of the hub's log that this shows.
+    /// Index of the last hub log entry that this output reflects.
     pub applied_index: u64,
-    /// Sources, by name.
+    /// Sources, sorted by name.
     pub sources: Vec<Source>,
 }
 
-/// A source.
+/// A Git source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Source {
-    /// Its name.
+    /// Source name.
     pub source: String,
-    /// Where it is read from.
+    /// URL or path of the repository.
     pub url: String,
-    /// The ref that is followed.
+    /// The branch or tag that the hub follows.
     #[serde(rename = "ref")]
     pub reference: String,
-    /// The folder inside it.
+    /// Directory within the repository.
     pub path: String,
-    /// The accepted head, in full; null: none yet.
+    /// Full id of the accepted head commit; null if none has been accepted yet.
     pub commit: Option<String>,
-    /// When it was last fetched; null: never.
+    /// When the source was last fetched; null if never.
     pub fetched: Option<String>,
-    /// Why the last fetch failed; null: it went well.
+    /// Error of the last fetch; null if it succeeded.
     pub error: Option<String>,
-    /// A head that waits for `drover source approve`; null: none.
+    /// Head commit that rewrites history and is waiting for `drover source approve`; otherwise null.
     pub rewind_commit: Option<String>,
-    /// What is wrong in it, and what is merely noted.
+    /// Defects and notes.
     pub defects: Vec<SourceDefect>,
-    /// Defects beyond those listed.
+    /// Number of defects that are not listed.
     pub defects_more: u64,
 }
 
-/// Something wrong in a source.
+/// An error or an informational note about a source's files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct SourceDefect {
-    /// The file.
+    /// File path.
     pub file: String,
-    /// The line, from 1; null: the file as a whole.
+    /// Line number, starting at 1; null if it applies to the whole file.
     pub line: Option<u32>,
-    /// What is wrong.
+    /// Description of the defect or note.
     pub message: String,
-    /// The bundle that is held for it; null: not of one bundle.
+    /// Full name of the affected bundle; null if it is not specific to one bundle.
     pub bundle: Option<String>,
-    /// Nothing is held for it.
+    /// True for an informational note, which blocks nothing.
     pub note: bool,
 }
 
-/// `drover explain`
+/// Output of `drover explain`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Explain {
-    /// The entry of the hub's log that this shows.
+    /// Index of the last hub log entry that this output reflects.
     pub applied_index: u64,
-    /// The cluster.
+    /// The cluster being explained.
     pub cluster: Cluster,
-    /// Its bundles, by name.
+    /// The cluster's bundles, sorted by name.
     pub bundles: Vec<ExplainBundle>,
-    /// Where each bound value comes from; null unless `--variables` asked for it.
+    /// Each variable's value and origin; null without `--variables`.
     pub variables: Option<Vec<Variable>>,
 }
 
-/// A bundle in a cluster, with everything known.
+/// Detailed status of a bundle in one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct ExplainBundle {
-    /// As in `drover status`.
+    /// The same fields as in `drover status`.
     #[serde(flatten)]
     pub status: StatusBundle,
-    /// SHA-256 of what should be assigned; null: it should not run here.
+    /// SHA-256 of the desired variant, in hexadecimal; null if the bundle should not run in this cluster.
     pub goal_variant: Option<String>,
-    /// What is wrong, worst first.
+    /// Problems reported by the spoke, worst first.
     pub problems: Vec<Problem>,
-    /// Problems beyond those listed.
+    /// Number of problems that are not listed.
     pub problems_more: u64,
-    /// What was noted while it was rendered, such as tests that were left out.
+    /// Notes from rendering, such as Helm tests that were skipped.
     pub notes: Vec<SourceDefect>,
 }
 
-/// Something wrong with one object, or with the bundle as a whole.
+/// A problem with one object or with the whole bundle.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Problem {
-    /// The object; null: the bundle as a whole.
+    /// The affected object; null if the problem concerns the whole bundle.
     pub object: Option<String>,
-    /// Trying again cannot help.
+    /// True if retrying cannot fix the problem.
     #[serde(rename = "final")]
     pub is_final: bool,
-    /// What is wrong.
+    /// Description of the problem.
     pub message: String,
 }
 
-/// Every command that changes something
+/// Output of commands that change the hub's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Done {
-    /// The entry of the hub's log that did it.
+    /// Index of the hub log entry that applied the command.
     pub applied_index: u64,
-    /// What was done, for people.
+    /// Human-readable result.
     pub message: String,
 }
 
-/// `drover cluster join-token`
+/// Output of `drover cluster join-token`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct JoinToken {
-    /// The entry of the hub's log that made it.
+    /// Index of the hub log entry that created the token.
     pub applied_index: u64,
-    /// The token, shown this once.
+    /// The secret token. It cannot be retrieved again.
     pub token: String,
 }
 
-/// `drover hub add`
+/// Output of `drover hub add`.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct ReplicaToken {
-    /// The entry of the hub's log that made it.
+    /// Index of the hub log entry that created the token.
     pub applied_index: u64,
-    /// The token, shown this once.
+    /// The secret token. It cannot be retrieved again.
     pub token: String,
 }
 
-/// `drover hub init`
+/// Output of `drover hub init`.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct HubMade {
-    /// The hub: 32 hexadecimal digits.
+    /// Hub id, 32 hexadecimal digits.
     pub hub_id: String,
-    /// The first administrator's context file.
+    /// Path of the first admin's context file.
     pub context: String,
 }
 
-/// `drover lint`
+/// Output of `drover lint`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Lint {
-    /// Bundles found.
+    /// Number of declared bundles.
     pub bundles: usize,
-    /// Clusters declared.
+    /// Number of declared clusters.
     pub clusters: usize,
-    /// What is wrong, and what is merely noted.
+    /// Defects and notes.
     pub defects: Vec<SourceDefect>,
 }
 

@@ -1,4 +1,4 @@
-//! The document of `drover plan`. Its shape is fixed as those of [`super::document`] are.
+//! The JSON document of `drover plan`. The compatibility rules of [`super::document`] apply.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -6,85 +6,86 @@ use serde_json::Value as Json;
 
 use super::document::SourceDefect;
 
-/// `drover plan`
+/// Output of `drover plan`.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Plan {
-    /// The commit that it is compared with, in full.
+    /// Full id of the base commit.
     pub against: String,
-    /// The commit that is compared; null: the working tree.
+    /// Full id of the planned commit; null for the working tree.
     pub commit: Option<String>,
-    /// What differs, by bundle; clusters with the same differences stand together.
+    /// Changes by bundle. Clusters with identical changes share one entry.
     pub changes: Vec<Change>,
-    /// What the deletion guard would hold.
+    /// Deletions that the deletion guard would block.
     pub holds: Vec<GuardHold>,
-    /// Bundles that stay as they are because something is wrong with them.
+    /// Bundles that would not be updated because of a defect.
     pub held: Vec<Held>,
-    /// What is wrong and was not wrong before.
+    /// Defects that the change introduces.
     pub defects: Vec<SourceDefect>,
-    /// Clusters that are declared now and were not before.
+    /// Newly declared clusters.
     pub clusters_added: Vec<String>,
-    /// Clusters that are declared no more: they keep what they have.
+    /// Clusters that are no longer declared. Their workloads keep running.
     pub clusters_removed: Vec<String>,
 }
 
-/// The same differences of one bundle in some clusters.
+/// Changes to one bundle that are identical in a set of clusters.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Change {
-    /// Full name of the bundle.
+    /// Full bundle name, source/bundle.
     pub bundle: String,
-    /// Names of the clusters.
+    /// Cluster names.
     pub clusters: Vec<String>,
-    /// What differs.
+    /// The affected objects.
     pub objects: Vec<Object>,
-    /// Text and markdown show a bundle's changes with the same number as one block.
+    /// Changes of one bundle that share this number are shown as one block in text and Markdown.
     #[serde(skip)]
     pub fold: usize,
 }
 
-/// One object.
+/// A change to one object.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Object {
-    /// added, changed, removed, kept (it stays, owned by nobody) or handedOver (another bundle takes it over).
+    /// One of: added, changed, removed, kept (stays in the cluster, no longer managed), handedOver (transferred to
+    /// another bundle).
     pub change: String,
     /// Kind, namespace and name.
     pub object: String,
-    /// The bundle that it goes over to, or, of an added one, comes from; null: none.
+    /// For a transfer, the new bundle (handedOver) or the previous bundle (added); otherwise null.
     pub other: Option<String>,
-    /// Whether it goes once somebody says so, and not before.
+    /// Whether the object is deleted only after an operator's approval.
     pub confirm: bool,
-    /// The fields that differ, where it is changed.
+    /// The differing fields of a changed object.
     pub fields: Vec<Field>,
 }
 
-/// One field that differs; values of Secrets are masked.
+/// A changed field. Secret values are masked.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Field {
-    /// Where it stands.
+    /// Path of the field within the object.
     pub path: String,
-    /// What it was; null: it was not there.
+    /// Old value; null if the field is added.
     pub before: Option<Json>,
-    /// What it becomes; null: it goes.
+    /// New value; null if the field is removed.
     pub after: Option<Json>,
 }
 
-/// A removal that would wait for an operator's word.
+/// Deletions that would wait for an operator's approval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct GuardHold {
-    /// Full name of the bundle.
+    /// Full bundle name, source/bundle.
     pub bundle: String,
-    /// Names of the clusters.
+    /// Cluster names.
     pub clusters: Vec<String>,
-    /// The most objects that would go from one of them.
+    /// The largest number of objects that would be deleted from one of these clusters.
     pub objects: usize,
-    /// Whether nothing would remain there.
+    /// Whether all of the bundle's objects would be deleted.
     pub empties: bool,
 }
 
-/// A bundle that stays as it is.
+/// A bundle that would not be updated because of a defect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Held {
-    /// Its full name.
+    /// Full bundle name, source/bundle.
     pub bundle: String,
-    /// What is wrong with it.
+    /// Why the bundle is held.
     pub why: String,
 }

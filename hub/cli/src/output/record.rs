@@ -1,5 +1,5 @@
-//! The documents of `drover get tokens`, `drover get audit` and `drover hub`. Their shapes are fixed, as those of the
-//! others.
+//! JSON documents for `drover get tokens`, `drover get audit` and `drover hub`. The compatibility rules of
+//! [`super::document`] apply.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -7,83 +7,83 @@ use serde::Serialize;
 use super::time::rfc3339;
 use crate::view;
 
-/// `drover get tokens`
+/// Output of `drover get tokens`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Tokens {
-    /// The entry of the hub's log that this shows.
+    /// Index of the last hub log entry that this output reflects.
     pub applied_index: u64,
-    /// Join tokens, by id.
+    /// Join tokens, sorted by id.
     pub tokens: Vec<Token>,
 }
 
-/// A join token; its secret is shown once, when it is made.
+/// A join token, without its secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Token {
-    /// Its id.
+    /// Token id.
     pub id: String,
-    /// Globs of the cluster names that it admits.
+    /// Globs of the cluster names that may join with the token.
     pub names: Vec<String>,
-    /// Labels of the clusters that join with it.
+    /// Labels for the clusters that join with the token.
     pub labels: std::collections::BTreeMap<String, String>,
-    /// Clusters that joined with it.
+    /// Number of clusters that have joined with the token.
     pub used: u32,
-    /// How many more may.
+    /// Number of clusters that can still join.
     pub uses_left: u32,
-    /// When it runs out; null: never.
+    /// When the token expires; null if never.
     pub expires: Option<String>,
-    /// For relative times.
+    /// `expires`, for relative times in the table.
     #[serde(skip)]
     pub expires_unix_millis: u64,
 }
 
-/// `drover get audit`
+/// Output of `drover get audit`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct AuditTrail {
-    /// The entry of the hub's log that this shows.
+    /// Index of the last hub log entry that this output reflects.
     pub applied_index: u64,
-    /// What operators did, oldest first.
+    /// Audit log entries, oldest first.
     pub audit: Vec<Audit>,
 }
 
-/// One act of an operator.
+/// An audit log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Audit {
-    /// When.
+    /// When the action happened.
     pub at: Option<String>,
-    /// Who: the name in the operator's certificate.
+    /// The name in the operator's certificate, or drover-hub for the hub's own actions.
     pub who: String,
-    /// What.
+    /// Description of the action.
     pub what: String,
-    /// Why, in the operator's words; null: nothing was said.
+    /// The operator's `--reason`; null if none was given.
     pub why: Option<String>,
-    /// For relative times.
+    /// `at`, for relative times in the table.
     #[serde(skip)]
     pub unix_millis: u64,
 }
 
-/// `drover hub status`
+/// Output of `drover hub status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Replicas {
-    /// The entry of the hub's log that this shows.
+    /// Index of the last hub log entry that this output reflects.
     pub applied_index: u64,
-    /// The replicas of the hub, by id.
+    /// Replicas, sorted by id.
     pub replicas: Vec<Replica>,
 }
 
-/// One replica of the hub, as the one that answered knows it.
+/// A hub replica, as seen by the replica that served the request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Replica {
-    /// Its id: 16 hexadecimal digits.
+    /// Replica id, 16 hexadecimal digits.
     pub replica: String,
-    /// Where the others reach it; null: it has not said yet.
+    /// Address at which other replicas reach it; null if it has not announced one yet.
     pub address: Option<String>,
-    /// leader, voter, or learner: one that does not vote yet, since it is still learning what the others know.
+    /// One of: leader, voter, learner (still catching up, does not vote yet).
     pub role: String,
-    /// Whether the replica that answered hears it.
+    /// Whether it is reachable from the replica that served the request.
     pub answers: bool,
-    /// The last entry of the log that it has applied; null: nobody knows.
+    /// Index of the last log entry that it has applied; null if unknown.
     pub entry: Option<u64>,
-    /// Clusters whose spokes are attached to it.
+    /// Number of spokes connected to it.
     pub clusters: u64,
 }
 
@@ -120,25 +120,25 @@ impl From<proto_wire::control::Token> for Token {
 }
 
 impl From<proto_wire::control::Audit> for Audit {
-    fn from(line: proto_wire::control::Audit) -> Self {
+    fn from(entry: proto_wire::control::Audit) -> Self {
         Self {
-            at: rfc3339(line.unix_millis),
-            who: line.who,
-            what: line.what,
-            why: Some(line.why).filter(|why| !why.is_empty()),
-            unix_millis: line.unix_millis,
+            at: rfc3339(entry.unix_millis),
+            who: entry.who,
+            what: entry.what,
+            why: Some(entry.why).filter(|why| !why.is_empty()),
+            unix_millis: entry.unix_millis,
         }
     }
 }
 
-/// A hub that came back with an older state moves nothing until `drover hub resume`.
+/// Recovery mode: the hub started from an older state and deploys nothing until `drover hub resume`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Recovery {
-    /// Since when.
+    /// When recovery mode began.
     pub since: Option<String>,
-    /// The time of the state that it came back with.
+    /// Time of the state that the hub started from.
     pub state: Option<String>,
-    /// Clusters that have joined and not said yet what they hold.
+    /// Number of joined clusters that have not reported their current state yet.
     pub uncounted: u64,
 }
 
@@ -149,15 +149,15 @@ impl From<view::Recovery> for Recovery {
     }
 }
 
-/// `drover hub restore`
+/// Output of `drover hub restore`.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct HubRestored {
-    /// The hub: 32 hexadecimal digits.
+    /// Hub id, 32 hexadecimal digits.
     pub hub_id: String,
-    /// The first administrator's new context file; older ones are good as well.
+    /// Path of the new admin context file. Existing context files remain valid.
     pub context: String,
-    /// The time of the state that it has.
+    /// Time of the restored state.
     pub state: Option<String>,
-    /// Clusters in it.
+    /// Number of clusters in the restored state.
     pub clusters: u64,
 }

@@ -1,4 +1,4 @@
-//! The documents of `drover rollout` and `drover history`. Their shapes are fixed, as those of the others.
+//! JSON documents for `drover rollout`, `history` and `simulate`. The compatibility rules of [`super::document`] apply.
 
 use proto_wire::control;
 use schemars::JsonSchema;
@@ -6,191 +6,193 @@ use serde::Serialize;
 
 use super::time::rfc3339;
 
-/// `drover rollout list`
+/// Output of `drover rollout list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Rollouts {
-    /// The entry of the hub's log that this shows.
+    /// Index of the last hub log entry that this output reflects.
     pub applied_index: u64,
-    /// One for each bundle that has a rollout policy, by name.
+    /// One rollout per bundle that has a rollout policy, sorted by bundle name.
     pub rollouts: Vec<Rollout>,
 }
 
-/// `drover rollout describe` and `drover rollout watch`
+/// Output of `drover rollout describe` and `drover rollout watch`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Rollout {
-    /// Full name of the bundle, source/bundle.
+    /// Full bundle name, source/bundle.
     pub bundle: String,
-    /// Rises by one with each rollout of the bundle.
+    /// Increases by one with each rollout of the bundle.
     pub number: u64,
-    /// What it brings: SHA-256, in hexadecimal.
+    /// SHA-256 of the release being rolled out, in hexadecimal.
     pub release: String,
-    /// The commit that asked for that, in full; null: it is not kept.
+    /// Full id of the commit that introduced the release; null if not recorded.
     pub commit: Option<String>,
-    /// running, failed, paused, aborted or done.
+    /// One of: running, failed, paused, aborted, done.
     pub state: String,
-    /// Who paused or aborted it; null: nobody.
+    /// Who paused or aborted the rollout, and why; otherwise null.
     pub said: Option<Said>,
-    /// The wave in which too many clusters failed; null: none.
+    /// The wave that exceeded its failure budget; otherwise null.
     pub failed_wave: Option<String>,
-    /// Whether it takes clusters back to what they had.
+    /// Whether this rollout is a rollback.
     pub back: bool,
-    /// Whether something newer waits for its end.
+    /// Whether a newer change is queued behind this rollout.
     pub next: bool,
-    /// The release at which somebody holds the bundle; null: it follows Git.
+    /// The release that the bundle is pinned to; null if it follows Git.
     pub pinned: Option<String>,
-    /// Who does, and why.
+    /// Who pinned the bundle, and why; otherwise null.
     pub pinned_by: Option<Said>,
-    /// Who lifted soak, windows and budgets; null: nobody.
+    /// Who expedited the rollout (no soak times, maintenance windows or budgets), and why; otherwise null.
     pub expedited: Option<Said>,
-    /// Whether its policy goes on whatever fails.
+    /// Whether the policy continues the rollout despite failures (onFailure: continue).
     pub continues: bool,
-    /// Whether the hub cannot tell silence from its own trouble, and begins nothing.
+    /// Whether the hub has stopped starting updates because it may itself be the reason that many clusters are not
+    /// reporting.
     pub impaired: bool,
-    /// Clusters that should have it.
+    /// Number of clusters that should run the release.
     pub clusters: u64,
-    /// Of those, Applied and Healthy on it.
+    /// Number of clusters that are Applied and Healthy on the release.
     pub well: u64,
-    /// Waves, and groups of waves, in their order.
+    /// Waves and their groups, in rollout order.
     pub waves: Vec<Wave>,
-    /// Names what is brought to whom: an order about it is about nothing else.
+    /// Identifies the rollout's goal. Commands send it back so that they cannot affect a newer rollout.
     #[serde(skip)]
     pub goal: Vec<u8>,
 }
 
-/// Somebody's word.
+/// Who took an action, and why.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Said {
     /// The name in the operator's certificate.
     pub who: String,
-    /// Why; null: nothing was said.
+    /// The reason given; null if there is none.
     pub why: Option<String>,
 }
 
-/// A wave, or one group of it. All numbers count clusters.
+/// A wave, or one group within a wave.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Wave {
-    /// Its name, and that of its group.
+    /// Name of the wave and its group.
     pub title: String,
-    /// Its place in the policy, from 1.
+    /// Position of the wave in the policy, starting at 1.
     pub wave: u32,
-    /// later, approval, under way, soaks, stopped or done.
+    /// One of: "later" (not started), "approval" (waiting for approval), "under way" (running), "soaks" (soaking),
+    /// "stopped", "done".
     pub state: String,
-    /// For how many seconds it soaks yet; 0: it does not.
+    /// Remaining soak time in seconds; 0 if the wave is not soaking.
     pub soaks_secs: u64,
-    /// May be under way at a time.
+    /// Number of clusters that may update at the same time.
     pub slots: u64,
-    /// Belong to it.
+    /// Number of clusters in the wave.
     pub clusters: u64,
-    /// Have it, and are Applied and Healthy on it.
+    /// Number of clusters that are Applied and Healthy on the release.
     pub well: u64,
-    /// Have it, and are not yet.
+    /// Number of clusters that have the release but are not Applied and Healthy yet.
     pub under_way: u64,
-    /// Did not get well in time, or cannot.
+    /// Number of clusters that failed or missed the deadline.
     pub failed: u64,
-    /// Are not heard.
+    /// Number of clusters that are not reporting.
     pub silent: u64,
-    /// Wait for their maintenance window.
+    /// Number of clusters that are waiting for a maintenance window.
     pub shut: u64,
-    /// Held by the deletion guard.
+    /// Number of clusters that are blocked by the deletion guard.
     pub held: u64,
-    /// When it began; null: not yet.
+    /// When the wave started; null if it has not.
     pub began: Option<String>,
-    /// Who agreed to it; null: nobody.
+    /// Who approved the wave, and why; otherwise null.
     pub approved: Option<Said>,
-    /// Clusters that failed, that it waits for, or that are not well on it yet; at most 20.
+    /// Up to 20 clusters that have failed, are updating or are blocking the wave.
     pub troubles: Vec<Trouble>,
-    /// Those beyond.
+    /// Number of such clusters that are not listed.
     pub troubles_more: u64,
 }
 
-/// A cluster that failed, or is not well on what it was given.
+/// A cluster that has failed or is not healthy on the release yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Trouble {
-    /// Its name.
+    /// Cluster name.
     pub cluster: String,
-    /// Whether it failed; else its time is not over yet.
+    /// True if the cluster has failed; false if its deadline has not passed yet.
     pub failed: bool,
-    /// Whether it has not got it, is not heard, and holds its wave up.
+    /// True if the cluster does not have the release, is not reporting and is blocking its wave.
     pub awaited: bool,
-    /// What its spoke says, or that it says nothing.
+    /// The spoke's last report, or a note that it is not reporting.
     pub message: String,
 }
 
-/// `drover history`
+/// Output of `drover history`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct History {
-    /// Full name of the bundle, source/bundle.
+    /// Full bundle name, source/bundle.
     pub bundle: String,
-    /// Its rollouts, newest first. The first is the present one.
+    /// Rollouts, newest first. The first is the current one.
     pub rollouts: Vec<Past>,
 }
 
-/// A rollout in short.
+/// Summary of a current or past rollout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Past {
-    /// Its number among those of the bundle.
+    /// Increases by one with each rollout of the bundle.
     pub number: u64,
-    /// What it brought: SHA-256, in hexadecimal.
+    /// SHA-256 of the release, in hexadecimal.
     pub release: String,
-    /// The commit that asked for that, in full; null: it is not kept.
+    /// Full id of the commit that introduced the release; null if not recorded.
     pub commit: Option<String>,
-    /// Whether it took clusters back to what they had.
+    /// Whether the rollout was a rollback.
     pub back: bool,
-    /// running, failed, paused, aborted or done.
+    /// One of: running, superseded, failed, paused, aborted, done.
     pub state: String,
-    /// Who paused or aborted it; null: nobody.
+    /// Who paused or aborted the rollout, and why; otherwise null.
     pub said: Option<Said>,
-    /// When all waves were done, or another one took its place; null: it is under way.
+    /// When the rollout finished or was replaced; null while it is in progress.
     pub ended: Option<String>,
-    /// Clusters that it moved.
+    /// Number of clusters that it updated.
     pub moved: u64,
-    /// The waves that began.
+    /// The waves that started.
     pub waves: Vec<PastWave>,
-    /// Clusters that failed, at most 50.
+    /// Up to 50 clusters that failed.
     pub failed: Vec<Trouble>,
-    /// Those beyond.
+    /// Number of failed clusters that are not listed.
     pub failed_more: u64,
-    /// For relative times.
+    /// Start of the first wave, for relative times in the table.
     #[serde(skip)]
     pub began_unix_millis: u64,
 }
 
-/// A wave that began.
+/// A wave that started.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct PastWave {
-    /// Its name, and that of its group.
+    /// Name of the wave and its group.
     pub title: String,
-    /// When.
+    /// When the wave started.
     pub began: Option<String>,
-    /// When the turn of the next one came, or the rollout ended; null: it is under way.
+    /// When the next wave became due or the rollout ended; null while the wave is running.
     pub ended: Option<String>,
-    /// Who agreed to it; null: nobody had to.
+    /// Who approved the wave, and why; null if it needed no approval.
     pub approved: Option<Said>,
 }
 
-/// `drover simulate`
+/// Output of `drover simulate`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Simulation {
-    /// What happens, in order.
+    /// Simulated events, in order.
     pub events: Vec<Event>,
-    /// After how many seconds it ends.
+    /// Total simulated time, in seconds.
     pub ended_secs: u64,
-    /// Why it does not come to its end; null: it does.
+    /// Why the rollout would not finish; null if it would.
     pub stopped: Option<String>,
-    /// Clusters that should have something new, summed over the bundles.
+    /// Number of clusters to update, summed over all bundles.
     pub wanted: u64,
-    /// Those of them that have it.
+    /// Number of those clusters that were updated.
     pub reached: u64,
 }
 
-/// Something that happens in a simulation.
+/// An event in a simulation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Event {
-    /// After how many seconds.
+    /// Seconds since the start of the simulation.
     pub at_secs: u64,
-    /// Full name of the bundle, source/bundle.
+    /// Full bundle name, source/bundle.
     pub bundle: String,
-    /// What.
+    /// Description of the event.
     pub message: String,
 }
 
@@ -199,14 +201,14 @@ fn some(text: String) -> Option<String> {
 }
 
 impl From<control::Said> for Said {
-    fn from(said: control::Said) -> Self {
-        Self { who: said.who, why: some(said.why) }
+    fn from(attribution: control::Said) -> Self {
+        Self { who: attribution.who, why: some(attribution.why) }
     }
 }
 
 impl From<control::Trouble> for Trouble {
-    fn from(trouble: control::Trouble) -> Self {
-        Self { cluster: trouble.cluster, failed: trouble.failed, awaited: trouble.awaited, message: trouble.message }
+    fn from(issue: control::Trouble) -> Self {
+        Self { cluster: issue.cluster, failed: issue.failed, awaited: issue.awaited, message: issue.message }
     }
 }
 

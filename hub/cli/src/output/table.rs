@@ -1,32 +1,30 @@
-//! Tables for people: columns as wide as they need, colours and cuts only where a terminal wants them.
+//! Lays out text tables. Colours and truncation are used only on a terminal.
 
 use std::io::{self, IsTerminal};
 
 use proto_model::printable;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-/// Between two columns.
 const GAP: &str = "  ";
-/// A cut text ends with this.
+/// Marks truncated text.
 pub const CUT: char = '…';
-/// What a column keeps when the terminal is narrow, in characters.
+/// Columns are never truncated below this many characters.
 const COLUMN_WIDTH_MIN: usize = 6;
 
-/// How the place looks that a table is written to, and when.
+/// The terminal's capabilities and the current time. Passing them in keeps formatting functions pure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Look {
-    /// Characters a line may have; `None`: as many as it needs.
+    /// Maximum line width; `None` for no limit.
     pub width: Option<usize>,
-    /// Whether colours may be used.
     pub has_colour: bool,
-    /// Whether more columns are wanted.
+    /// Whether to show the extra columns of `-o wide`.
     pub is_wide: bool,
-    /// Now, in milliseconds since 1970, for relative times.
+    /// The reference point for relative times.
     pub now_unix_millis: u64,
 }
 
 impl Look {
-    /// What stdout is: a terminal with a width and colours (unless `NO_COLOR` is set), or a file.
+    /// Detects the width and colour support of stdout. Respects `NO_COLOR`.
     #[must_use]
     pub fn of_stdout() -> Self {
         let is_terminal = io::stdout().is_terminal();
@@ -40,26 +38,25 @@ impl Look {
     }
 }
 
-/// What a text means, and so its colour.
+/// The meaning of a piece of text, which determines its colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Tone {
-    /// Nothing special.
     #[default]
     Plain,
-    /// As it should be.
+    /// Green: healthy or complete.
     Good,
-    /// Not yet as it should be.
+    /// Yellow: in progress.
     Busy,
-    /// In trouble.
+    /// Red: failed or blocked.
     Bad,
-    /// Of less importance.
+    /// Dimmed.
     Faint,
-    /// A heading.
+    /// Bold.
     Heading,
 }
 
 impl Tone {
-    /// The length of the span at the start of `text`, if [`Self::paint`] could have written it.
+    /// The length of the coloured text at the start of `text`, if [`Self::paint`] could have written it.
     pub(super) fn painted_len(text: &str) -> Option<usize> {
         let after_escape = text.strip_prefix("\x1b[")?;
         let mut tones = [Self::Good, Self::Busy, Self::Bad, Self::Faint, Self::Heading].into_iter();
@@ -79,7 +76,7 @@ impl Tone {
         }
     }
 
-    /// The text in this tone's colour, on one line and without control characters.
+    /// Colours `text`, after replacing its newlines and control characters with spaces.
     #[must_use]
     pub fn paint(self, text: &str, has_colour: bool) -> String {
         let text = printable::line(text);
@@ -90,7 +87,6 @@ impl Tone {
     }
 }
 
-/// One cell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cell {
     text: String,
@@ -98,13 +94,13 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// A text with a tone. Control characters, which a foreign message may hold, become blanks.
+    /// Replaces control characters with spaces, because the text may come from a cluster or repository.
     #[must_use]
     pub fn new(text: impl AsRef<str>, tone: Tone) -> Self {
         Self { text: printable::line(text.as_ref()), tone }
     }
 
-    /// A text, or a dash where there is none.
+    /// Shows a dash for missing or empty text.
     #[must_use]
     pub fn or_dash(text: Option<&str>) -> Self {
         match text {
@@ -120,7 +116,6 @@ impl<T: AsRef<str>> From<T> for Cell {
     }
 }
 
-/// Rows below a heading.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
     heading: Vec<Cell>,
@@ -128,32 +123,30 @@ pub struct Table {
 }
 
 impl Table {
-    /// A table with these column names.
     #[must_use]
     pub fn new(heading: &[&str]) -> Self {
         let heading = heading.iter().map(|name| Cell::new(name, Tone::Heading)).collect();
         Self { heading, rows: Vec::new() }
     }
 
-    /// Adds a row, which has a cell for each column.
+    /// Adds a row, which must have one cell per column.
     pub fn push(&mut self, row: Vec<Cell>) {
         self.rows.push(row);
     }
 
-    /// The lines of the table, the heading first.
+    /// Formats the heading and the rows.
     #[must_use]
     pub fn lines(&self, look: Look) -> Vec<String> {
         let widths = self.widths(look.width);
         std::iter::once(&self.heading).chain(&self.rows).map(|row| line(row, &widths, look.has_colour)).collect()
     }
 
-    /// The table as text, every line with its end.
     #[must_use]
     pub fn text(&self, look: Look) -> String {
         self.lines(look).into_iter().map(|line| line + "\n").collect()
     }
 
-    /// Every column as wide as its widest cell; too wide in all, the widest column gives way.
+    /// Sizes each column to its widest cell, then shrinks the widest column until the table fits.
     fn widths(&self, width_max: Option<usize>) -> Vec<usize> {
         let mut widths = vec![0; self.heading.len()];
         for row in std::iter::once(&self.heading).chain(&self.rows) {
@@ -180,17 +173,17 @@ fn line(row: &[Cell], widths: &[usize], has_colour: bool) -> String {
             line.push_str(GAP);
         }
         let text = cut(&cell.text, *width);
-        let blanks = width.saturating_sub(text.width());
+        let padding = width.saturating_sub(text.width());
         line.push_str(&cell.tone.paint(&text, has_colour));
         if number + 1 < row.len() {
-            line.push_str(&" ".repeat(blanks));
+            line.push_str(&" ".repeat(padding));
         }
     }
     line.truncate(line.trim_end().len());
     line
 }
 
-/// The text, cut to a width in characters of a terminal.
+/// Truncates `text` to `width_max` terminal columns.
 #[must_use]
 pub fn cut(text: &str, width_max: usize) -> String {
     if text.width() <= width_max {
@@ -198,12 +191,12 @@ pub fn cut(text: &str, width_max: usize) -> String {
     }
     let mut cut = String::new();
     let mut width = 0;
-    for letter in text.chars() {
-        width += letter.width().unwrap_or(0);
+    for character in text.chars() {
+        width += character.width().unwrap_or(0);
         if width + 1 > width_max {
             break;
         }
-        cut.push(letter);
+        cut.push(character);
     }
     cut.push(CUT);
     cut
@@ -223,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_line_up_and_control_characters_go() {
+    fn aligns_columns_and_replaces_control_characters() {
         let expected = "NAME       STATE    WHY\n\
                         a          Healthy  -\n\
                         long-name  Failed   it has no [31m such kind\n";
@@ -231,14 +224,14 @@ mod tests {
     }
 
     #[test]
-    fn the_widest_column_gives_way_to_a_narrow_terminal() {
+    fn shrinks_widest_column_on_narrow_terminal() {
         let lines = table().lines(Look { width: Some(32), ..LOOK });
         assert_eq!(lines[2], "long-name  Failed   it has no […");
         assert!(lines.iter().all(|line| line.width() <= 32));
     }
 
     #[test]
-    fn colours_take_no_width() {
+    fn colour_codes_do_not_affect_alignment() {
         let lines = table().lines(Look { has_colour: true, ..LOOK });
         assert_eq!(lines[1], "a          \x1b[32mHealthy\x1b[0m  \x1b[2m-\x1b[0m");
     }

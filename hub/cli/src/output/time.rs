@@ -1,15 +1,14 @@
-//! Times: relative in tables, RFC 3339 in documents.
+//! Formats times as relative ages for tables and as RFC 3339 for JSON, and parses duration flags.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Milliseconds since 1970 by the clock of this machine.
 #[must_use]
 pub fn now_unix_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// How long ago, in at most two units: `12s`, `3m10s`, `5h`, `12d`.
+/// Formats the elapsed time with at most two units: `12s`, `3m10s`, `5h`, `12d`.
 #[must_use]
 pub fn age(unix_millis: u64, now_unix_millis: u64) -> String {
     let secs = now_unix_millis.saturating_sub(unix_millis) / 1000;
@@ -28,7 +27,7 @@ pub fn age(unix_millis: u64, now_unix_millis: u64) -> String {
     }
 }
 
-/// How long until then, or how long it is over: `in 55m`, `3h ago`.
+/// Formats a future or past time: `in 55m`, `3h ago`.
 #[must_use]
 pub fn ahead(unix_millis: u64, now_unix_millis: u64) -> String {
     if unix_millis > now_unix_millis {
@@ -38,17 +37,15 @@ pub fn ahead(unix_millis: u64, now_unix_millis: u64) -> String {
     }
 }
 
-/// A time as RFC 3339 in UTC, to the millisecond; `None`: 0, which stands for none, or what is no time.
+/// Formats a time as RFC 3339 in UTC, with milliseconds. Returns `None` for 0, which means unset, and for values out of
+/// range.
 #[must_use]
 pub fn rfc3339(unix_millis: u64) -> Option<String> {
     let time = jiff::Timestamp::from_millisecond(i64::try_from(unix_millis).ok()?).ok()?;
     (unix_millis > 0).then(|| format!("{time:.3}"))
 }
 
-/// Reads a span as Kubernetes writes it: `90s`, `2m`, `1h30m`, `1d`.
-///
-/// # Errors
-/// The text is no such span, or it is zero.
+/// Parses a non-zero duration such as `90s`, `2m`, `1h30m` or `1d`.
 pub fn parse_span(text: &str) -> Result<Duration, String> {
     proto_model::time::parse_span(text).map(Duration::from_secs)
 }
@@ -67,19 +64,19 @@ mod tests {
     }
 
     #[test]
-    fn times_are_utc() {
+    fn formats_rfc3339_in_utc() {
         assert_eq!(rfc3339(1_700_000_000_123).as_deref(), Some("2023-11-14T22:13:20.123Z"));
         assert_eq!((rfc3339(0), rfc3339(u64::MAX)), (None, None));
     }
 
     #[test]
-    fn spans_are_read_as_they_are_written() {
-        let secs = |text| parse_span(text).ok().map(|span| span.as_secs());
+    fn parses_durations_and_rejects_invalid_ones() {
+        let secs = |text| parse_span(text).ok().map(|duration| duration.as_secs());
         assert_eq!(secs("90s"), Some(90));
         assert_eq!(secs("1h30m"), Some(5400));
         assert_eq!(secs("1d"), Some(86_400));
-        for wrong in ["", "5", "0s", "m", "-1s", "1.5h", "99999999999999999999s", "18446744073709551615d"] {
-            assert_eq!(secs(wrong), None, "{wrong}");
+        for invalid in ["", "5", "0s", "m", "-1s", "1.5h", "99999999999999999999s", "18446744073709551615d"] {
+            assert_eq!(secs(invalid), None, "{invalid}");
         }
     }
 }

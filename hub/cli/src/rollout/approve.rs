@@ -1,5 +1,4 @@
-//! `drover rollout approve`: lets a wave begin that waits for a word, or, with `--deletions`, lets go what the guard holds,
-//! and shows what that is.
+//! `drover rollout approve`: approves a wave or, with `--deletions`, the deletions that the guard is blocking.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -20,120 +19,124 @@ use crate::output::{self, Output, document};
 use crate::programs::full_bundle;
 use crate::view::Status;
 
-/// Arguments of `drover rollout approve`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The bundle: SOURCE/BUNDLE, or BUNDLE of the source main
+    /// Bundle, as SOURCE/NAME, or NAME for the source "main"
     bundle: String,
-    /// Approve that objects are deleted, in place of a wave: shows which, and asks if this is a terminal
+    /// Approve the deletions that the guard is blocking, instead of a wave; lists them and, on a terminal, asks for
+    /// confirmation
     #[arg(long)]
     deletions: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, requires = "deletions")]
     yes: bool,
-    /// Agree to this wave before its turn: its place in the policy, from 1
+    /// Approve this wave, even before the rollout reaches it; waves are numbered from 1 [default: the wave that is
+    /// waiting for approval]
     #[arg(long, value_name = "N", conflicts_with = "deletions")]
     wave: Option<u32>,
-    /// Only if this is the commit that the wave would bring: what was looked at, and nothing newer
+    /// Approve only if the rollout is deploying this commit (full id or prefix), so that you never approve a newer one
+    /// by accident
     #[arg(long, value_name = "COMMIT", conflicts_with = "deletions")]
     commit: Option<String>,
-    /// Why, for the record
+    /// Reason to record in the audit log
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
     #[command(flatten)]
     output: Output,
 }
 
-/// Approves what waits.
-///
-/// # Errors
-/// Nothing of the bundle does, or what the hub says.
 pub async fn run(client: Client, arguments: Arguments) -> Result<ExitCode> {
     if arguments.deletions { deletions(client, arguments).await } else { wave(client, arguments).await }
 }
 
-/// Lets the wave begin that waits for a word.
 async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
-    let Arguments { bundle, reason, output, commit, wave: wanted, .. } = arguments;
+    let Arguments { bundle, reason, output, commit, wave: requested, .. } = arguments;
     let rollout = show::rollout(&mut client, &bundle).await?;
-    let brought = rollout.commit.as_deref().unwrap_or_default();
-    if let Some(commit) = commit.filter(|commit| commit.is_empty() || !brought.starts_with(&**commit)) {
+    let deployed = rollout.commit.as_deref().unwrap_or_default();
+    if let Some(commit) = commit.filter(|commit| commit.is_empty() || !deployed.starts_with(&**commit)) {
         let message = format!(
-            "{} brings commit {} by now, and not {commit}; look again with `drover rollout describe`",
+            "the rollout of {} is deploying commit {}, not {commit}; review it with `drover rollout describe`",
             rollout.bundle,
-            short(brought)
+            short(deployed)
         );
         return Err(Error::Refused(message).into());
     }
-    let is_meant = |wave: &&Wave| match wanted {
+    let is_selected = |wave: &&Wave| match requested {
         Some(number) => wave.wave == number && wave.state != "done",
         None => wave.state == "approval",
     };
-    let meant: Vec<&Wave> = rollout.waves.iter().filter(is_meant).collect();
-    let Some(first) = meant.first() else {
+    let selected: Vec<&Wave> = rollout.waves.iter().filter(is_selected).collect();
+    let Some(first) = selected.first() else {
         let message = format!(
-            "no {} of {} waits for a word now; `drover rollout describe` shows how far it is, and `--deletions` approves \
-             what the guard holds",
-            wanted.map_or_else(|| "wave".to_owned(), |number| format!("wave {number}")),
+            "no {} of {} is waiting for approval; check its progress with `drover rollout describe`, or pass \
+                 --deletions to approve blocked deletions",
+            requested.map_or_else(|| "wave".to_owned(), |number| format!("wave {number}")),
             rollout.bundle
         );
         return Err(Error::Refused(message).into());
     };
-    for wave in &meant {
+    for wave in &selected {
         let clusters = output::count(wave.clusters, "cluster");
-        output::tell(&format!("{}: commit {} to {clusters} of {}", rollout.bundle, short(brought), wave.title));
+        output::tell(&format!(
+            "{}: approving commit {} for {clusters} in wave {:?}",
+            rollout.bundle,
+            short(deployed),
+            wave.title
+        ));
     }
     let (goal, wave) = (rollout.goal.into(), first.wave - 1);
-    let steer = SteerRollout { goal, order: Order::Approve.into(), wave, ..SteerRollout::default() };
-    steer::send(client, steer::Arguments::new(bundle, reason, output), steer).await
+    let request = SteerRollout { goal, order: Order::Approve.into(), wave, ..SteerRollout::default() };
+    steer::send(client, steer::Arguments::new(bundle, reason, output), request).await
 }
 
-/// Tells what would go, and approves it unless somebody at the terminal says no.
+/// Lists the blocked deletions and approves them, after confirmation on a terminal.
 async fn deletions(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let bundle = full_bundle(&arguments.bundle);
-    // Before the status: what changes between the two is refused rather than approved unseen.
-    let shown = client.get(What::Bundles(GetBundles {})).await?.bundles;
-    let Some(goal) = shown.into_iter().find(|one| one.bundle == bundle).map(|one| one.held_digest) else {
-        let message = format!("there is no bundle {bundle:?}; `drover get bundles` shows all");
+    // Read the digest before the status. If the deletions change in between, the hub rejects the approval, so nothing
+    // is approved unseen.
+    let summaries = client.get(What::Bundles(GetBundles {})).await?.bundles;
+    let Some(goal) = summaries.into_iter().find(|one| one.bundle == bundle).map(|one| one.held_digest) else {
+        let message = format!("bundle {bundle:?} not found; list bundles with `drover get bundles`");
         return Err(Error::NotFound(message).into());
     };
     let status = Status::from(client.status(&[], std::slice::from_ref(&bundle)).await?);
     match what_would_go(&status, &bundle) {
         Some(text) => output::tell(text.trim_end()),
         None => {
-            let message = format!("the guard holds nothing of {bundle}; `drover status` shows what is held, and why");
+            let message =
+                format!("the deletion guard is not blocking anything in {bundle}; `drover status` shows other holds");
             return Err(Error::Refused(message).into());
         }
     }
-    if !arguments.yes && !output::agrees("Let them go?")? {
-        return Err(Error::Refused(format!("nothing of {bundle} was approved")).into());
+    if !arguments.yes && !output::agrees("Delete these objects?")? {
+        return Err(Error::Refused(format!("cancelled; the deletions of {bundle} were not approved")).into());
     }
     let command = ApproveDeletions { bundle, goal };
     let answer = client.execute(Command::ApproveDeletions(command), &arguments.reason).await?;
     output::done(arguments.output, document::Done { applied_index: answer.applied_index, message: answer.message })
 }
 
-/// Clusters that are named where several lose the same; the rest are counted.
+/// Further clusters with the same deletions are only counted.
 const CLUSTERS_NAMED: usize = 5;
 
-/// The objects that the guard keeps, clusters that would lose the same taken together; `None` where it keeps none.
+/// Lists the blocked deletions, grouping clusters that have the same ones. Returns `None` if there are none.
 fn what_would_go(status: &Status, bundle: &str) -> Option<String> {
-    let mut losses: BTreeMap<(&[String], u64), Vec<&str>> = BTreeMap::new();
+    let mut groups: BTreeMap<(&[String], u64), Vec<&str>> = BTreeMap::new();
     for cluster in &status.clusters {
         let hold = cluster.bundles.iter().filter(|held| held.bundle == bundle).find_map(|held| held.hold.as_ref());
         if let Some(hold) = hold.filter(|hold| hold.kind == "guard") {
-            losses.entry((&hold.objects, hold.objects_total)).or_default().push(&cluster.cluster);
+            groups.entry((&hold.objects, hold.objects_total)).or_default().push(&cluster.cluster);
         }
     }
     let mut text = String::new();
-    for ((objects, total), clusters) in losses {
+    for ((objects, total), clusters) in groups {
         let more_clusters = match clusters.len().saturating_sub(CLUSTERS_NAMED) {
             0 => String::new(),
             more => format!(" and {}", output::count(more as u64, "more cluster")),
         };
         let named = clusters.iter().take(CLUSTERS_NAMED).copied().collect::<Vec<_>>().join(", ");
-        // Writing to a string has no way to fail.
-        let _ = writeln!(text, "{named}{more_clusters}: {} of {bundle} would go", output::count(total, "object"));
+        let _ =
+            writeln!(text, "{named}{more_clusters}: {} of {bundle} would be deleted", output::count(total, "object"));
         for object in objects {
             output::push_line(&mut text, &format!("  {object}"));
         }
@@ -151,7 +154,7 @@ mod tests {
     use crate::view::{Bundle, Cluster, Hold};
 
     #[test]
-    fn clusters_that_would_lose_the_same_are_told_together() {
+    fn groups_clusters_with_the_same_deletions() {
         let hold = |kind: &str| Hold {
             kind: kind.into(),
             objects: vec!["ConfigMap shop/a".into()],
@@ -167,7 +170,7 @@ mod tests {
             clusters: vec![cluster("a", "guard"), cluster("b", "offline"), cluster("c", "guard")],
             ..Status::default()
         };
-        let expected = "a, c: 3 objects of main/web would go\n  ConfigMap shop/a\n  and 2 more\n";
+        let expected = "a, c: 3 objects of main/web would be deleted\n  ConfigMap shop/a\n  and 2 more\n";
         assert_eq!(what_would_go(&status, "main/web").as_deref(), Some(expected));
         assert_eq!(what_would_go(&status, "main/other"), None);
     }

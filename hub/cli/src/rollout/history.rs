@@ -1,4 +1,4 @@
-//! `drover history`: what became of a bundle's releases.
+//! `drover history`: lists a bundle's recent rollouts.
 
 use std::process::ExitCode;
 
@@ -15,40 +15,37 @@ use crate::output::table::{Cell, Look, Table, Tone};
 use crate::output::{self, time};
 use crate::programs::full_bundle;
 
-/// Shows the rollouts that are kept, newest first.
-///
-/// # Errors
-/// There are none, or what the hub says.
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let bundle = full_bundle(&arguments.bundle);
-    let found = client.get(What::Rollouts(GetRollouts { bundles: vec![bundle.clone()] })).await?.rollouts;
-    let Some(found) = found.into_iter().next() else {
-        let message = format!("{bundle} has no rollout; `drover rollout list` shows those that there are");
+    let current = client.get(What::Rollouts(GetRollouts { bundles: vec![bundle.clone()] })).await?.rollouts;
+    let Some(current) = current.into_iter().next() else {
+        let message = format!("{bundle} has no rollout; list rollouts with `drover rollout list`");
         return Err(Error::NotFound(message).into());
     };
-    let history = History { bundle, rollouts: rollouts(found) };
+    let history = History { bundle, rollouts: rollouts(current) };
     arguments.output.show(&history, |look| text(&history.rollouts, look))?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// The present rollout and those before it, newest first.
-fn rollouts(found: control::Rollout) -> Vec<Past> {
-    found.record.into_iter().chain(found.past.into_iter().rev()).map(Into::into).collect()
+/// The current rollout and the earlier ones, newest first.
+fn rollouts(current: control::Rollout) -> Vec<Past> {
+    current.record.into_iter().chain(current.past.into_iter().rev()).map(Into::into).collect()
 }
 
-/// One line for each; where somebody wants more, its waves and the clusters that failed as well.
+/// Formats one row per rollout. `-o wide` adds tables of the waves and the failed clusters.
 #[must_use]
 pub fn text(rollouts: &[Past], look: Look) -> String {
     let mut text = table(rollouts, look).text(look);
     if !look.is_wide {
         return text;
     }
-    let mut waves = Table::new(&["ROLLOUT", "WAVE", "BEGAN", "ENDED", "APPROVED"]);
-    let mut failed = Table::new(&["ROLLOUT", "FAILED", "WHY"]);
+    let mut waves = Table::new(&["ROLLOUT", "WAVE", "STARTED", "ENDED", "APPROVED"]);
+    let mut failed = Table::new(&["ROLLOUT", "FAILED", "REASON"]);
     for past in rollouts {
         let number = Cell::from(past.number.to_string());
         for wave in &past.waves {
-            let approved = wave.approved.as_ref().map(|said| format!("by {}{}", said.who, colon(said.why.as_deref())));
+            let approved =
+                wave.approved.as_ref().map(|action| format!("by {}{}", action.who, colon(action.why.as_deref())));
             waves.push(vec![
                 number.clone(),
                 Cell::from(&wave.title),
@@ -72,24 +69,23 @@ pub fn text(rollouts: &[Past], look: Look) -> String {
     text
 }
 
-/// One line for each.
 #[must_use]
 pub fn table(rollouts: &[Past], look: Look) -> Table {
-    let mut table = Table::new(&["ROLLOUT", "RELEASE", "COMMIT", "BEGAN", "STATE", "CLUSTERS", "FAILED", "WHY"]);
+    let mut table = Table::new(&["ROLLOUT", "RELEASE", "COMMIT", "AGE", "STATE", "CLUSTERS", "FAILED", "REASON"]);
     for past in rollouts {
         let failed = past.failed.len() as u64 + past.failed_more;
-        let began = (past.began_unix_millis > 0).then(|| time::age(past.began_unix_millis, look.now_unix_millis));
+        let age = (past.began_unix_millis > 0).then(|| time::age(past.began_unix_millis, look.now_unix_millis));
         let why = match (&past.said, past.failed.first()) {
-            (Some(said), _) => format!("{} by {}{}", past.state, said.who, colon(said.why.as_deref())),
+            (Some(action), _) => format!("{} by {}{}", past.state, action.who, colon(action.why.as_deref())),
             (None, Some(first)) => format!("{}: {}", first.cluster, first.message),
-            (None, None) if past.back => "took clusters back".into(),
+            (None, None) if past.back => "rollback".into(),
             (None, None) => String::new(),
         };
         table.push(vec![
             Cell::from(past.number.to_string()),
             Cell::from(past.release.get(..12).unwrap_or(&past.release)),
             Cell::or_dash(past.commit.as_deref().map(short)),
-            Cell::or_dash(began.as_deref()),
+            Cell::or_dash(age.as_deref()),
             Cell::from(&past.state),
             Cell::from(past.moved.to_string()),
             if failed > 0 { Cell::new(failed.to_string(), Tone::Bad) } else { Cell::or_dash(None) },

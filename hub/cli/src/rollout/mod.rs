@@ -1,4 +1,4 @@
-//! `drover rollout`, `drover rollback` and `drover history`: how changes reach the fleet, and what somebody does about it.
+//! `drover rollout`, `drover rollback` and `drover history`: inspect and control rollouts.
 
 pub mod approve;
 pub mod history;
@@ -14,41 +14,46 @@ use proto_wire::control::steer_rollout::Order;
 use crate::client::Client;
 use crate::output::Output;
 
-/// What to do.
 #[derive(Subcommand)]
 pub enum Verb {
-    /// List how far each bundle is, those in trouble first
+    /// List the current rollout of each bundle; failed, paused and aborted ones first
     List {
-        /// How to show them
         #[command(flatten)]
         output: Output,
     },
-    /// Show the waves of one, and the clusters in trouble
+    /// Show a rollout's waves and the clusters that are failing or still updating
     Describe(show::Arguments),
-    /// The same, again and again until it is done, or stops; exit code 1 where not all went well
+    /// Wait for a rollout to finish; exit 1 if it fails
+    ///
+    /// Exits 1 if the rollout fails, is aborted or is rolled back automatically. Exits 0 when it is done, which
+    /// includes a rollback started with `drover rollback` and a rollout whose policy tolerated failed clusters. Keeps
+    /// waiting while the rollout is paused or needs approval.
     Watch(show::Arguments),
-    /// Give it to nobody else for now; what is under way is ended
+    /// Pause a rollout; clusters that are already updating finish, and no others start
     Pause(steer::Arguments),
-    /// Go on, whatever failed so far, or although the hub may be in trouble itself
+    /// Continue a paused or failed rollout
+    ///
+    /// After a failure, the clusters that have failed so far stop counting against the failure budget, and the same
+    /// release is deployed to more clusters. Also continues when the hub is holding rollouts because many clusters
+    /// stopped reporting at once.
     Resume(steer::Arguments),
-    /// Let a wave begin that waits for a word, or let go what the deletion guard holds
+    /// Approve a wave, or deletions that the deletion guard is blocking
     Approve(approve::Arguments),
-    /// Wait anew for clusters that failed, or begin again what was aborted
+    /// Give failed clusters a new deadline, or restart an aborted rollout
     Retry(steer::OfSome),
-    /// Leave a cluster out of it
+    /// Exclude a cluster from a rollout
     Skip(steer::OfCluster),
-    /// End it where it is; it is not tried again by itself
+    /// Stop a rollout and block its release
+    ///
+    /// Clusters keep the release that they have; use `drover rollback` to revert them. The release is not deployed
+    /// again, even by a later commit, until you run `drover rollout retry`.
     Abort(steer::Arguments),
-    /// End it for what is newer and waits
+    /// Stop the current rollout and start the queued one
     Supersede(steer::Arguments),
-    /// Go on without soak, windows and budgets
+    /// Continue a rollout without soak times, maintenance windows or budgets
     Expedite(steer::Arguments),
 }
 
-/// Does it.
-///
-/// # Errors
-/// What went wrong and what to do next.
 pub async fn run(client: Client, verb: Verb) -> Result<ExitCode> {
     match verb {
         Verb::List { output } => show::list(client, output).await,

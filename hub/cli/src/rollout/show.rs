@@ -1,4 +1,4 @@
-//! Rollouts for people: `drover rollout list`, `describe` and `watch`.
+//! `drover rollout list`, `describe` and `watch`: show the progress of rollouts.
 
 use std::fmt::Write;
 use std::process::ExitCode;
@@ -18,35 +18,28 @@ use crate::output::table::{Cell, Look, Table, Tone};
 use crate::output::{self, Format, Output};
 use crate::programs::full_bundle;
 
-/// Which rollout, and how to show it.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The bundle: SOURCE/BUNDLE, or BUNDLE of the source main
+    /// Bundle, as SOURCE/NAME, or NAME for the source "main"
     pub(super) bundle: String,
     #[command(flatten)]
     pub(super) output: Output,
 }
 
-/// How often a rollout that is watched is looked at.
 const OFTEN: Duration = Duration::from_secs(1);
+/// The name under which the hub records its own actions.
+const HUB_OPERATOR: &str = "drover-hub";
 
-/// The rollout of one bundle.
-///
-/// # Errors
-/// It has none, or what the hub says.
+/// Fetches a bundle's current rollout.
 pub(super) async fn rollout(client: &mut Client, bundle: &str) -> Result<Rollout> {
     let bundles = vec![full_bundle(bundle)];
     let found = client.get(What::Rollouts(GetRollouts { bundles: bundles.clone() })).await?.rollouts;
     found.into_iter().next().map(Rollout::from).ok_or_else(|| {
-        let message = format!("{} has no rollout; `drover rollout list` shows those that there are", bundles.concat());
+        let message = format!("{} has no rollout; list rollouts with `drover rollout list`", bundles.concat());
         Error::NotFound(message).into()
     })
 }
 
-/// Lists all.
-///
-/// # Errors
-/// What the hub says.
 pub async fn list(mut client: Client, output: Output) -> Result<ExitCode> {
     let answer = client.get(What::Rollouts(GetRollouts::default())).await?;
     let rollouts: Vec<Rollout> = answer.rollouts.into_iter().map(Into::into).collect();
@@ -55,47 +48,51 @@ pub async fn list(mut client: Client, output: Output) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Shows one.
-///
-/// # Errors
-/// It has none, or what the hub says.
 pub async fn describe(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let rollout = rollout(&mut client, &arguments.bundle).await?;
     arguments.output.show(&rollout, |look| text(&rollout, look))?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// Shows one again and again until it comes to its end, or stops for somebody's word; whether all went well.
-///
-/// # Errors
-/// It has none, or what the hub says.
+/// Polls a rollout and prints each change until [`final_exit_code`] returns a result.
 pub async fn watch(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let (mut screen, mut last) = (Screen::of_stdout(), None);
     loop {
-        let now = rollout(&mut client, &arguments.bundle).await?;
-        if last.as_ref() != Some(&now) {
+        let current = rollout(&mut client, &arguments.bundle).await?;
+        if last.as_ref() != Some(&current) {
             match arguments.output.format {
-                Format::Json => output::write_data(&(serde_json::to_string(&now)? + "\n"))?,
-                Format::Yaml => output::write_data(&format!("---\n{}", output::yaml(&now)?))?,
-                Format::Table | Format::Wide => screen.draw(&text(&now, Look::of_stdout()))?,
+                Format::Json => output::write_data(&(serde_json::to_string(&current)? + "\n"))?,
+                Format::Yaml => output::write_data(&format!("---\n{}", output::yaml(&current)?))?,
+                Format::Table | Format::Wide => screen.draw(&text(&current, Look::of_stdout()))?,
             }
         }
-        if let Some(code) = verdict(&now) {
+        if let Some(code) = verdict(&current) {
             return Ok(code);
         }
-        last = Some(now);
+        last = Some(current);
         tokio::time::sleep(OFTEN).await;
     }
 }
 
-/// Whether a rollout that is watched came round; `None`: it may yet. Clusters that were taken back from what Git wants are no
-/// good end, unless somebody asked for that.
+/// The exit code for `watch`, or `None` to keep waiting. A finished rollback counts as a failure unless an operator
+/// requested it, which also pins the bundle.
 fn verdict(rollout: &Rollout) -> Option<ExitCode> {
     match &*rollout.state {
         "done" if rollout.back && rollout.pinned.is_none() => Some(ExitCode::FAILURE),
         "done" => Some(ExitCode::SUCCESS),
         "aborted" | "failed" => Some(ExitCode::FAILURE),
         _ => None,
+    }
+}
+
+/// The label for a wave state. JSON output keeps the API's value.
+fn wave_state(state: &str) -> &str {
+    match state {
+        "later" => "pending",
+        "approval" => "needs approval",
+        "under way" => "running",
+        "soaks" => "soaking",
+        other => other,
     }
 }
 
@@ -108,10 +105,10 @@ fn tone(state: &str) -> Tone {
     }
 }
 
-/// All rollouts, a line each, those in trouble first.
+/// Formats one row per rollout, stopped rollouts first.
 #[must_use]
 pub fn list_table(rollouts: &[Rollout]) -> Table {
-    let mut table = Table::new(&["BUNDLE", "STATE", "WELL", "FAILED", "COMMIT", "WAVE"]);
+    let mut table = Table::new(&["BUNDLE", "STATE", "HEALTHY", "FAILED", "COMMIT", "WAVE"]);
     let rank = |one: &&Rollout| match &*one.state {
         "failed" => 0,
         "paused" | "aborted" => 1,
@@ -135,34 +132,33 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
     table
 }
 
-/// A rollout, wave by wave, with the clusters in trouble and what to do next.
+/// Formats a rollout: summary, next steps, waves, and the clusters that are not healthy yet.
 #[must_use]
 pub fn text(rollout: &Rollout, look: Look) -> String {
     let state = tone(&rollout.state).paint(&rollout.state, look.has_colour);
     let commit = rollout.commit.as_deref().map(|commit| format!(" of commit {}", short(commit))).unwrap_or_default();
     let release = rollout.release.get(..12).unwrap_or(&rollout.release);
-    let goes = if rollout.back { "back to release" } else { "release" };
+    let target = if rollout.back { "rollback to release" } else { "release" };
     let mut text = format!(
-        "{}  {state}  {goes} {release}{commit}  {} of {} clusters are well on it\n",
+        "{}  {state}  {target} {release}{commit}  {} of {} clusters updated and healthy\n",
         rollout.bundle, rollout.well, rollout.clusters
     );
     notes(rollout).into_iter().for_each(|note| output::push_line(&mut text, &note));
     text.push('\n');
-    let mut table = Table::new(&["WAVE", "STATE", "", "WELL", "UNDER WAY", "FAILED", "SILENT", ""]);
+    let mut table = Table::new(&["WAVE", "STATE", "", "HEALTHY", "UPDATING", "FAILED", "OFFLINE", ""]);
     rollout.waves.iter().for_each(|wave| table.push(row(wave)));
     text.push_str(&table.text(look));
-    let mut troubles = Table::new(&["CLUSTER", "", "WHY"]);
-    for trouble in rollout.waves.iter().flat_map(|wave| &wave.troubles) {
-        let (word, tone) = match () {
-            () if trouble.failed => ("failed", Tone::Bad),
-            () if trouble.awaited => ("awaited", Tone::Busy),
-            () => ("under way", Tone::Busy),
+    let mut issues = Table::new(&["CLUSTER", "STATE", "REASON"]);
+    for issue in rollout.waves.iter().flat_map(|wave| &wave.troubles) {
+        let (label, tone) = match () {
+            () if issue.failed => ("failed", Tone::Bad),
+            () if issue.awaited => ("offline", Tone::Busy),
+            () => ("updating", Tone::Busy),
         };
-        troubles.push(vec![Cell::from(&trouble.cluster), Cell::new(word, tone), Cell::from(&trouble.message)]);
+        issues.push(vec![Cell::from(&issue.cluster), Cell::new(label, tone), Cell::from(&issue.message)]);
     }
     if rollout.waves.iter().any(|wave| !wave.troubles.is_empty()) {
-        // Writing to a string has no way to fail.
-        let _ = write!(text, "\n{}", troubles.text(look));
+        let _ = write!(text, "\n{}", issues.text(look));
         let more: u64 = rollout.waves.iter().map(|wave| wave.troubles_more).sum();
         if more > 0 {
             let _ = writeln!(text, "and {}", output::count(more, "more cluster"));
@@ -171,62 +167,81 @@ pub fn text(rollout: &Rollout, look: Look) -> String {
     text
 }
 
-fn by(said: &Said) -> String {
-    match &said.why {
-        Some(why) => format!("by {}: {why}", said.who),
-        None => format!("by {}", said.who),
+fn by(action: &Said) -> String {
+    match &action.why {
+        Some(why) => format!("by {}: {why}", action.who),
+        None => format!("by {}", action.who),
     }
 }
 
-/// What somebody should know beside the waves, and what can be done.
+/// Explains why the rollout is stopped or unusual, and what the operator can do.
 fn notes(rollout: &Rollout) -> Vec<String> {
     let (bundle, mut notes) = (&rollout.bundle, Vec::new());
     if let Some(wave) = &rollout.failed_wave {
         notes.push(format!(
-            "Too many clusters failed in {wave}. A fix in Git takes its place at once; `drover rollout resume {bundle}` \
-             goes on all the same, `retry` waits for them anew."
+            "Wave {wave:?} failed: too many of its clusters did not become healthy. Push a fix, or run \
+                 `drover rollback {bundle}`."
+        ));
+        notes.push(format!(
+            "`drover rollout retry {bundle}` gives the failed clusters more time. `drover rollout resume {bundle}` \
+             ignores them and deploys the failing release to more clusters."
         ));
     }
     let failed: u64 = rollout.waves.iter().map(|wave| wave.failed).sum();
     if rollout.continues && failed > 0 {
-        let goes = if rollout.state == "done" { "went" } else { "goes" };
+        let verb = if rollout.state == "done" { "continued" } else { "continues" };
         let clusters = output::count(failed, "cluster");
-        notes.push(format!("{clusters} failed, and it {goes} on all the same, as its policy says."));
+        notes.push(format!("{clusters} failed. The rollout {verb} because its policy has `onFailure: continue`."));
     }
     match (&*rollout.state, &rollout.said) {
-        ("paused", Some(said)) => notes.push(format!("Paused {}. `drover rollout resume {bundle}` goes on.", by(said))),
-        ("aborted", Some(said)) => {
+        ("paused", Some(action)) => {
+            notes.push(format!("Paused {}. Continue with `drover rollout resume {bundle}`.", by(action)))
+        }
+        // The hub aborts a rollout itself only when its release has failed or was aborted before.
+        ("aborted", Some(action)) if action.who == HUB_OPERATOR => notes.push(format!(
+            "Blocked: Git still asks for a release that failed or was aborted earlier; see `drover history {bundle}`. \
+             Push a fix, or deploy it again with `drover rollout retry {bundle}`."
+        )),
+        ("aborted", Some(action)) => {
             notes.push(format!(
-                "Aborted {}. `drover rollout retry {bundle}` begins it again, `drover rollback {bundle}` takes back those \
-                 that have it.",
-                by(said)
+                "Aborted {}. Restart it with `drover rollout retry {bundle}`, or revert the updated clusters \
+                     with `drover rollback {bundle}`.",
+                by(action)
             ));
         }
         _ => {}
     }
-    if let Some(said) = &rollout.pinned_by {
-        notes.push(format!("Held at this release {}. `drover rollback {bundle} --unpin` follows Git again.", by(said)));
+    if let Some(action) = &rollout.pinned_by {
+        notes.push(format!(
+            "Pinned to this release {}. Follow Git again with `drover rollback {bundle} --unpin`.",
+            by(action)
+        ));
     }
     let held: u64 = rollout.waves.iter().map(|wave| wave.held).sum();
     if held > 0 {
         notes.push(format!(
-            "The deletion guard holds {}. `drover explain CLUSTER {bundle}` shows what would go, and `drover rollout \
-             approve {bundle} --deletions` lets it.",
+            "The deletion guard is blocking {}. Review the deletions with `drover explain CLUSTER {bundle}`, \
+                 then approve them with `drover rollout approve {bundle} --deletions`.",
             output::count(held, "cluster")
         ));
     }
-    if let Some(said) = &rollout.expedited {
-        notes.push(format!("Without soak, windows and budgets, {}.", by(said)));
+    if let Some(action) = &rollout.expedited {
+        notes.push(format!("Expedited {}. Soak times, maintenance windows and budgets are ignored.", by(action)));
     }
     if rollout.back && rollout.next && rollout.pinned.is_none() {
-        notes.push("What Git wants failed. A fix follows once the clusters are back at what they had.".into());
+        notes.push(
+            "The release in Git failed and is being rolled back. A fix is deployed once the rollback has finished."
+                .into(),
+        );
     } else if rollout.next && rollout.pinned.is_none() {
-        notes.push(format!("Something newer waits for its end; `drover rollout supersede {bundle}` begins it now."));
+        notes.push(format!(
+            "A newer change is queued behind this rollout. Start it now with `drover rollout supersede {bundle}`."
+        ));
     }
     if rollout.impaired {
         notes.push(format!(
-            "The hub cannot tell silence from its own trouble, and begins nothing until it can; if you can, say `drover rollout \
-             resume {bundle}`."
+            "No new updates are starting: many clusters stopped reporting at once, and the hub itself may be \
+                 the cause. If the hub is healthy, run `drover rollout resume {bundle}`."
         ));
     }
     notes
@@ -236,26 +251,26 @@ fn notes(rollout: &Rollout) -> Vec<String> {
 const BAR: u64 = 16;
 
 fn bar(wave: &Wave) -> String {
-    let well = wave.well * BAR / wave.clusters.max(1);
+    let healthy = wave.well * BAR / wave.clusters.max(1);
     let busy = wave.under_way + wave.failed;
-    // Few of many show all the same.
-    let busy = (busy * BAR).div_ceil(wave.clusters.max(1)).min(BAR - well);
-    let repeat = |letter: &str, count: u64| letter.repeat(usize::try_from(count).unwrap_or_default());
-    repeat("█", well) + &repeat("▒", busy) + &repeat("░", BAR - well - busy)
+    // Round up, so that a few busy clusters in a large wave are still visible.
+    let busy = (busy * BAR).div_ceil(wave.clusters.max(1)).min(BAR - healthy);
+    let repeat = |symbol: &str, count: u64| symbol.repeat(usize::try_from(count).unwrap_or_default());
+    repeat("█", healthy) + &repeat("▒", busy) + &repeat("░", BAR - healthy - busy)
 }
 
 fn row(wave: &Wave) -> Vec<Cell> {
     let number = |count: u64, tone| if count > 0 { Cell::new(count.to_string(), tone) } else { Cell::or_dash(None) };
     let note = match &*wave.state {
-        "soaks" => format!("another {}", span(wave.soaks_secs)),
-        "approval" => "waits for `drover rollout approve`".into(),
-        "under way" if wave.held > 0 => format!("{} held by the deletion guard", wave.held),
-        "under way" if wave.shut > 0 => format!("{} wait for their windows", wave.shut),
+        "soaks" => format!("{} left", span(wave.soaks_secs)),
+        "approval" => "run `drover rollout approve`".into(),
+        "under way" if wave.held > 0 => format!("{} blocked by the deletion guard", wave.held),
+        "under way" if wave.shut > 0 => format!("{} waiting for a maintenance window", wave.shut),
         "under way" => format!("{} at a time", wave.slots),
-        _ => wave.approved.as_ref().map(|said| format!("approved {}", by(said))).unwrap_or_default(),
+        _ => wave.approved.as_ref().map(|action| format!("approved {}", by(action))).unwrap_or_default(),
     };
     vec![
-        Cell::from(&wave.title),
+        Cell::new(wave_state(&wave.state), tone(&wave.state)),
         Cell::new(&wave.state, tone(&wave.state)),
         Cell::new(bar(wave), tone(&wave.state)),
         Cell::from(format!("{}/{}", wave.well, wave.clusters)),

@@ -1,4 +1,7 @@
-//! What operators do to a rollout: always to the one that they were shown.
+//! Commands that change a rollout, such as pause, retry and rollback.
+//!
+//! Except for rollback, each command reads the current rollout first and sends its goal digest along, so the hub
+//! rejects the command if a newer rollout has started in between.
 
 use std::process::ExitCode;
 
@@ -12,98 +15,79 @@ use crate::client::Client;
 use crate::output::{self, Output, document};
 use crate::programs::full_bundle;
 
-/// Which rollout, and why.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The bundle: SOURCE/BUNDLE, or BUNDLE of the source main
+    /// Bundle, as SOURCE/NAME, or NAME for the source "main"
     bundle: String,
-    /// Why, for the record
+    /// Reason to record in the audit log
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
     #[command(flatten)]
     output: Output,
 }
 
-/// The same, with a cluster.
 #[derive(clap::Args)]
 pub struct OfCluster {
     #[command(flatten)]
     rest: Arguments,
-    /// The cluster
+    /// Cluster to exclude
     #[arg(long)]
     cluster: String,
 }
 
-/// The same, with a cluster or without.
 #[derive(clap::Args)]
 pub struct OfSome {
     #[command(flatten)]
     rest: Arguments,
-    /// Only this cluster; else all that failed
+    /// Retry only this cluster [default: all failed clusters]
     #[arg(long)]
     cluster: Option<String>,
 }
 
-/// Arguments of `drover rollback`.
 #[derive(clap::Args)]
 pub struct Rollback {
     #[command(flatten)]
     rest: Arguments,
-    /// A release or a commit, or the beginning of either, as `drover history` shows them [default: the release before]
+    /// Release or commit to roll back to, as listed by `drover history`; a prefix is enough [default: the previous
+    /// successful release]
     #[arg(long, value_name = "RELEASE", conflicts_with = "unpin")]
     to: Option<String>,
-    /// Follow Git again
+    /// Remove the pin and follow Git again
     #[arg(long)]
     unpin: bool,
 }
 
-/// Carries out an order about the rollout as it is now.
-///
-/// # Errors
-/// There is none, or what the hub says.
+/// Applies an action that takes no further arguments to the current rollout.
 pub async fn order(mut client: Client, arguments: Arguments, order: Order) -> Result<ExitCode> {
     let goal = show::rollout(&mut client, &arguments.bundle).await?.goal;
     send(client, arguments, SteerRollout { goal: goal.into(), order: order.into(), ..SteerRollout::default() }).await
 }
 
-/// Leaves a cluster out.
-///
-/// # Errors
-/// There is no such rollout or cluster, or what the hub says.
 pub async fn skip(mut client: Client, OfCluster { rest, cluster }: OfCluster) -> Result<ExitCode> {
     let goal = show::rollout(&mut client, &rest.bundle).await?.goal.into();
-    let steer = SteerRollout { goal, order: Order::Skip.into(), cluster, ..SteerRollout::default() };
-    send(client, rest, steer).await
+    let request = SteerRollout { goal, order: Order::Skip.into(), cluster, ..SteerRollout::default() };
+    send(client, rest, request).await
 }
 
-/// Waits anew for what failed.
-///
-/// # Errors
-/// Nothing did, or what the hub says.
 pub async fn retry(mut client: Client, OfSome { rest, cluster }: OfSome) -> Result<ExitCode> {
     let goal = show::rollout(&mut client, &rest.bundle).await?.goal.into();
     let cluster = cluster.unwrap_or_default();
     send(client, rest, SteerRollout { goal, order: Order::Retry.into(), cluster, ..SteerRollout::default() }).await
 }
 
-/// Takes a bundle back to an older release, or lets it follow Git again.
-///
-/// # Errors
-/// There is no such release, or what the hub says.
 pub async fn rollback(client: Client, Rollback { rest, to, unpin }: Rollback) -> Result<ExitCode> {
     let order = if unpin { Order::Unpin } else { Order::RollBack };
     let release = to.unwrap_or_default();
     send(client, rest, SteerRollout { order: order.into(), release, ..SteerRollout::default() }).await
 }
 
-pub(super) async fn send(mut client: Client, arguments: Arguments, steer: SteerRollout) -> Result<ExitCode> {
-    let steer = SteerRollout { bundle: full_bundle(&arguments.bundle), ..steer };
-    let answer = client.execute(Command::SteerRollout(steer), &arguments.reason).await?;
+pub(super) async fn send(mut client: Client, arguments: Arguments, request: SteerRollout) -> Result<ExitCode> {
+    let request = SteerRollout { bundle: full_bundle(&arguments.bundle), ..request };
+    let answer = client.execute(Command::SteerRollout(request), &arguments.reason).await?;
     output::done(arguments.output, document::Done { applied_index: answer.applied_index, message: answer.message })
 }
 
 impl Arguments {
-    /// Of another command that has them, too.
     pub(super) fn new(bundle: String, reason: String, output: Output) -> Self {
         Self { bundle, reason, output }
     }

@@ -1,4 +1,4 @@
-//! `drover source`: what is read from Git.
+//! `drover source`: lists Git sources and approves rewritten history.
 
 pub mod approve;
 
@@ -11,23 +11,17 @@ use crate::client::Client;
 use crate::fleet::get;
 use crate::output::Output;
 
-/// What to do.
 #[derive(Subcommand)]
 pub enum Verb {
-    /// List the sources
+    /// List Git sources
     List {
-        /// How to show them
         #[command(flatten)]
         output: Output,
     },
-    /// Accept a head that does not descend from the one before
+    /// Accept a head commit that does not descend from the previous one, for example after a force push
     Approve(approve::Arguments),
 }
 
-/// Does it.
-///
-/// # Errors
-/// What went wrong and what to do next.
 pub async fn run(client: Client, verb: Verb) -> Result<ExitCode> {
     match verb {
         Verb::List { output } => get::run(client, get::What::Sources { output }).await,

@@ -1,7 +1,7 @@
-//! The programs that a run starts, and how they end.
+//! Starts and stops the hub and spoke processes of `drover up`.
 //!
-//! Each leads a process group of its own, so that Ctrl-C on the terminal reaches this program alone, which then ends
-//! them in order. Should this program be killed instead, they are told so by the kernel (`--die-with-parent`).
+//! Each child has its own process group, so Ctrl-C reaches only `drover`, which then stops the children in order. If
+//! `drover` is killed instead, the kernel signals them (`--die-with-parent`).
 
 use std::fs::{File, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -15,12 +15,11 @@ use tokio::process::{Child as Process, ChildStdout, Command};
 
 use super::folder::tail;
 
-/// How long a program may take to end when it is asked to.
+/// Grace period between SIGTERM and SIGKILL.
 const END_TIMEOUT: Duration = Duration::from_secs(8);
-/// Longest line that a program may print when it is ready, in bytes.
+/// Size limit for the line that a child prints when it is ready.
 const LINE_BYTES_MAX: u64 = 16 * 1024;
 
-/// A program that runs.
 pub struct Child {
     name: String,
     log: PathBuf,
@@ -29,16 +28,13 @@ pub struct Child {
 }
 
 impl Child {
-    /// Starts a program; what it logs is appended to a file. Call it on the main thread: the kernel ends a child when
-    /// the thread that started it ends.
-    ///
-    /// # Errors
-    /// It cannot be started, or the file not be opened.
+    /// Starts a process and appends its output to `log`. Call this on the main thread: the kernel kills a child when
+    /// the thread that spawned it exits.
     pub fn start(name: &str, mut command: Command, log: &Path, reads_stdout: bool) -> Result<Self> {
         let file = open_log(log)?;
         let stdout = if reads_stdout { Stdio::piped() } else { clone(&file, log)?.into() };
         command.stdin(Stdio::null()).stdout(stdout).stderr(clone(&file, log)?);
-        // A log file is no terminal.
+        // Keep colour codes out of the log file.
         command.process_group(0).kill_on_drop(true).env("NO_COLOR", "1");
         let mut process =
             command.spawn().with_context(|| format!("cannot start {}", command.as_std().get_program().display()))?;
@@ -46,18 +42,14 @@ impl Child {
         Ok(Self { name: name.to_owned(), log: log.to_path_buf(), process, stdout })
     }
 
-    /// Its name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The first line that it prints.
-    ///
-    /// # Errors
-    /// It ended, or takes too long; the error tells the end of its log.
+    /// Reads the first line of stdout. If the process exits or times out first, the error includes the end of its log.
     pub async fn first_line(&mut self, limit: Duration) -> Result<String> {
-        let stdout = self.stdout.take().context("its output goes to the log")?;
+        let stdout = self.stdout.take().context("the child's stdout is not captured")?;
         let mut line = String::new();
         let mut reader = BufReader::new(tokio::io::AsyncReadExt::take(stdout, LINE_BYTES_MAX));
         match tokio::time::timeout(limit, reader.read_line(&mut line)).await {
@@ -67,7 +59,7 @@ impl Child {
                 bail!("{}", self.obituary(status))
             }
             Err(_) => bail!(
-                "{} is not ready after {} s; the end of {}:\n{}",
+                "{} is not ready after {} s; last lines of {}:\n{}",
                 self.name,
                 limit.as_secs(),
                 self.log.display(),
@@ -76,7 +68,7 @@ impl Child {
         }
     }
 
-    /// Whether it ended, and what its log says; asked again, `None`.
+    /// The exit status and the end of the log, or `None` while the process is running.
     pub fn death(&mut self) -> Option<String> {
         match self.process.try_wait() {
             Ok(Some(status)) => Some(self.obituary(status)),
@@ -85,33 +77,33 @@ impl Child {
     }
 
     fn obituary(&self, status: ExitStatus) -> String {
-        format!("{} ended ({status}); its log is {}\n{}", self.name, self.log.display(), tail(&self.log))
+        format!("{} exited ({status}); last lines of {}:\n{}", self.name, self.log.display(), tail(&self.log))
     }
 
     fn signal(&self, signal: Signal) {
-        // One that was waited for has no id any more, and so no other process can be meant.
+        // A reaped child has no id, so a reused pid is never signalled.
         let id = self.process.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
         if let Some(id) = id {
-            // It may end just now. A kill takes along what the program started itself.
+            // Errors are ignored because the child may be exiting. SIGKILL goes to the group, to include grandchildren.
             let _ = if signal == Signal::KILL { kill_process_group(id, signal) } else { kill_process(id, signal) };
         }
     }
 }
 
-/// Ends programs, group after group: asks all of a group to end, waits, and kills those that are still there at the
-/// limit. Once `hurry` comes, whoever is left is killed.
-pub async fn end(groups: Vec<Vec<Child>>, hurry: impl Future<Output = ()>) {
-    tokio::pin!(hurry);
-    let mut is_hurried = false;
+/// Stops one group after another: sends SIGTERM, waits up to `STOP_TIMEOUT`, then sends SIGKILL. Once `force`
+/// completes, all remaining processes are killed without waiting.
+pub async fn end(groups: Vec<Vec<Child>>, force: impl Future<Output = ()>) {
+    tokio::pin!(force);
+    let mut is_forced = false;
     for mut children in groups {
         for child in &children {
             child.signal(Signal::TERM);
         }
-        if !is_hurried {
+        if !is_forced {
             tokio::select! {
                 () = wait(&mut children) => continue,
                 () = tokio::time::sleep(END_TIMEOUT) => {}
-                () = &mut hurry => is_hurried = true,
+                () = &mut force => is_forced = true,
             }
         }
         for child in &children {
@@ -123,7 +115,7 @@ pub async fn end(groups: Vec<Vec<Child>>, hurry: impl Future<Output = ()>) {
 
 async fn wait(children: &mut [Child]) {
     for child in children {
-        // An error means that it was waited for before.
+        // An error means that the child was already reaped.
         let _ = child.process.wait().await;
     }
 }
@@ -151,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_early_death_is_told_with_the_end_of_the_log() {
+    async fn early_exit_error_includes_log_tail() {
         let folder = tempfile::tempdir().unwrap();
         let mut child = shell("echo no such directory >&2; exit 3", folder.path());
         let error = child.first_line(Duration::from_secs(20)).await.unwrap_err().to_string();
@@ -159,13 +151,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_does_not_end_when_asked_is_killed_with_its_children() {
+    async fn kills_process_group_that_ignores_sigterm() {
         let folder = tempfile::tempdir().unwrap();
         let mut child = shell("trap '' TERM; echo $$; sleep 600 & sleep 600", folder.path());
         let id: i32 = child.first_line(Duration::from_secs(20)).await.unwrap().trim().parse().unwrap();
         let group = Pid::from_raw(id).unwrap();
         let other = shell("trap '' TERM; echo $$; sleep 600", folder.path());
-        // Hurry comes once and counts for the second group as well.
+        // `force` completes once, and must also apply to the second group.
         end(vec![vec![child], vec![other]], async {}).await;
         // Killed processes vanish once they are reaped, which init does for grandchildren.
         let gone = async {
@@ -177,13 +169,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_ends_when_asked_is_not_waited_for_longer() {
+    async fn does_not_wait_after_graceful_exit() {
         let folder = tempfile::tempdir().unwrap();
         let mut child = shell("trap 'exit 0' TERM; echo ready; while :; do sleep 0.01; done", folder.path());
         child.first_line(Duration::from_secs(20)).await.unwrap();
         assert_eq!(child.death(), None);
-        let begun = std::time::Instant::now();
+        let started = std::time::Instant::now();
         end(vec![vec![child]], std::future::pending()).await;
-        assert!(begun.elapsed() < END_TIMEOUT);
+        assert!(started.elapsed() < END_TIMEOUT);
     }
 }

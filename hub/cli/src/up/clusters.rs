@@ -1,4 +1,4 @@
-//! Which clusters a run starts spokes for. Pure.
+//! Decides which clusters `drover up` starts spokes for.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,29 +8,25 @@ use anyhow::{Result, bail};
 use crate::output::count as count_of;
 use crate::view::{Cluster, Status};
 
-/// The label of clusters that no source declares.
+/// The label of the clusters that are generated when the source declares none.
 pub const LOCAL_LABEL: (&str, &str) = ("drover.dev/local", "true");
-/// The value of that label with which a declared cluster stays dark: no spoke is started for it.
+/// No spoke is started for a declared cluster whose [`LOCAL_LABEL`] has this value.
 const DARK: &str = "off";
-/// Their names: this and a number, from 1 on.
+/// Generated clusters are named `local-1`, `local-2` and so on.
 const LOCAL_PREFIX: &str = "local-";
-/// Clusters of a source that declares none.
+/// How many clusters to generate without `--clusters`.
 pub const CLUSTERS_DEFAULT: u16 = 3;
 
 /// A real cluster to use in place of an in-memory one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kubeconfig {
-    /// The file.
     pub file: PathBuf,
-    /// The context in it; `None`: its current one.
+    /// `None` selects the file's current context.
     pub context: Option<String>,
 }
 
 impl Kubeconfig {
-    /// Reads `FILE[:CONTEXT]`; a file whose name has a colon wins over a context.
-    ///
-    /// # Errors
-    /// There is no such file.
+    /// Parses `FILE[:CONTEXT]`. If a file with the whole name exists, the colon is part of the file name.
     pub fn parse(text: &str) -> Result<Self> {
         let existing = |text: &str| Path::new(text).is_file().then(|| std::path::absolute(text)).transpose();
         if let Some(file) = existing(text)? {
@@ -42,29 +38,25 @@ impl Kubeconfig {
         {
             return Ok(Self { file, context: Some(context.to_owned()) });
         }
-        bail!("there is no file {text}; write FILE or FILE:CONTEXT")
+        bail!("kubeconfig {text} not found; expected FILE or FILE:CONTEXT")
     }
 }
 
-/// Whether a cluster is one of those that are made up where no source declares any.
+/// Whether `name` belongs to a generated cluster.
 fn is_local(name: &str) -> bool {
     name.strip_prefix(LOCAL_PREFIX).is_some_and(|number| number.parse::<u16>().is_ok())
 }
 
-/// What a spoke is started with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Start {
-    /// The cluster that answers; `None`: one in memory.
+    /// `None` for an in-memory cluster.
     pub kubeconfig: Option<Kubeconfig>,
-    /// Whether a source declares the cluster. If not, its token carries [`LOCAL_LABEL`].
+    /// If false, the cluster's join token adds [`LOCAL_LABEL`].
     pub is_declared: bool,
 }
 
-/// The clusters to start spokes for, by name; `None` as long as no head of the source was accepted, since nobody knows
-/// yet what it declares. `has_joined`: whether a spoke of this run's folder joined under a name.
-///
-/// # Errors
-/// There are more real clusters than declared ones.
+/// The spokes to run, by cluster name. Returns `None` until the hub has accepted a commit, because the declared
+/// clusters are unknown before that. `has_joined` tells whether a spoke in the work directory has joined under a name.
 pub fn wanted(
     status: &Status,
     has_joined: impl Fn(&str) -> bool,
@@ -74,13 +66,13 @@ pub fn wanted(
     if !status.sources.iter().any(|source| source.commit.is_some()) {
         return Ok(None);
     }
-    // A cluster whose declaration is gone keeps what it has, and so its spoke.
+    // A cluster keeps its workloads when its declaration is removed, so its spoke keeps running too.
     let was_declared = |name: &str| has_joined(name) && !is_local(name);
-    let is_dark = |cluster: &Cluster| cluster.labels.get(LOCAL_LABEL.0).is_some_and(|value| value == DARK);
+    let is_disabled = |cluster: &Cluster| cluster.labels.get(LOCAL_LABEL.0).is_some_and(|value| value == DARK);
     let declared: Vec<&str> = status
         .clusters
         .iter()
-        .filter(|cluster| (cluster.declared || was_declared(&cluster.cluster)) && !is_dark(cluster))
+        .filter(|cluster| (cluster.declared || was_declared(&cluster.cluster)) && !is_disabled(cluster))
         .map(|cluster| cluster.cluster.as_str())
         .collect();
     let is_declared = !declared.is_empty();
@@ -93,8 +85,8 @@ pub fn wanted(
     };
     if kubeconfigs.len() > names.len() {
         bail!(
-            "there are {} kubeconfigs and the source declares {}: {}\n\
-             declare more clusters or leave out kubeconfigs",
+            "got {} kubeconfigs, but the source declares only {}: {}\ndeclare more clusters or pass fewer \
+                 --kubeconfig flags",
             kubeconfigs.len(),
             count_of(names.len() as u64, "cluster"),
             names.join(", ")

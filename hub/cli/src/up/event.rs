@@ -1,4 +1,4 @@
-//! What happens in a fleet, as a line each; and what happened between two states of it. Pure.
+//! Defines the events that `drover up` prints, and derives them by comparing two fleet statuses.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -8,42 +8,42 @@ use crate::fleet::status::defect_line;
 use crate::output::{ranking, time};
 use crate::view::{Bundle, Cluster, Source, Status};
 
-/// What kind of thing happened.
+/// The type of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// The work folder is ready and the programs are being started.
+    /// The work directory is ready and the processes are starting.
     Started,
-    /// The hub serves.
+    /// The hub is serving requests.
     Ready,
-    /// A source has another head.
+    /// A source has a new head commit.
     SourceChanged,
     /// A source cannot be fetched.
     SourceFailed,
-    /// Something is wrong in a source.
+    /// A source has a new defect.
     Defect,
     /// A spoke was started.
     ClusterStarted,
-    /// A spoke reached the hub.
+    /// A spoke connected to the hub.
     ClusterConnected,
-    /// A spoke lost the hub.
+    /// A spoke disconnected from the hub.
     ClusterDisconnected,
-    /// A bundle changed in a cluster.
+    /// A bundle's status changed in a cluster.
     BundleChanged,
-    /// A bundle is gone from a cluster.
+    /// A bundle was removed from a cluster.
     BundleRemoved,
-    /// Everything is as the heads ask for.
+    /// Every cluster matches Git and is healthy.
     Settled,
-    /// It no longer is.
+    /// The fleet is no longer settled, or did not settle in time.
     Unsettled,
-    /// A program ended that should run.
+    /// A spoke exited unexpectedly.
     Died,
-    /// The run is over, and all it started is ended.
+    /// All processes have been stopped.
     Ended,
 }
 
 impl Kind {
-    /// The word in JSON and in lines.
+    /// The same name as in JSON.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -65,34 +65,33 @@ impl Kind {
     }
 }
 
-/// `drover up -o json`: one line each
+/// One line of the output of `drover up -o json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Event {
-    /// What kind of thing happened.
+    /// The type of the event.
     pub kind: Kind,
-    /// When, by the clock of this machine.
+    /// When the event was observed, by the local clock.
     pub at: Option<String>,
-    /// The cluster; null: of none.
+    /// Cluster name; null if not applicable.
     pub cluster: Option<String>,
-    /// Full name of the bundle; null: of none.
+    /// Full bundle name, source/bundle; null if not applicable.
     pub bundle: Option<String>,
-    /// The commit, in full; null: of none.
+    /// Full commit id; null if not applicable.
     pub commit: Option<String>,
-    /// SHA-256 of what the bundle is assigned, in hexadecimal; null: nothing.
+    /// SHA-256 of the assigned variant, in hexadecimal; null if there is none.
     pub variant: Option<String>,
-    /// Sync of the bundle; null: of none.
+    /// The bundle's sync state; null if not applicable.
     pub sync: Option<String>,
-    /// Health of the bundle; null: of none.
+    /// The bundle's health; null if not applicable.
     pub health: Option<String>,
-    /// More about it, for people; null: there is no more.
+    /// Human-readable details; null if there are none.
     pub message: Option<String>,
-    /// Whether people may do without it: the content is as it was, or the whole cluster is away.
+    /// Omitted from human-readable output: only the commit changed, or the whole cluster is offline.
     #[serde(skip)]
     pub is_minor: bool,
 }
 
 impl Event {
-    /// An event of nothing in particular.
     #[must_use]
     pub fn new(kind: Kind, now_unix_millis: u64) -> Self {
         Self {
@@ -109,24 +108,22 @@ impl Event {
         }
     }
 
-    /// The same of a cluster.
     #[must_use]
     pub fn of_cluster(self, cluster: &str) -> Self {
         Self { cluster: Some(cluster.to_owned()), ..self }
     }
 
-    /// The same with more about it.
     #[must_use]
     pub fn saying(self, message: impl Into<String>) -> Self {
         Self { message: Some(message.into()), ..self }
     }
 
-    /// The event as a line for people.
+    /// Formats the event as one human-readable line.
     #[must_use]
     pub fn line(&self) -> String {
-        // The time of day, in UTC, is enough beside a table.
+        // Show only the time of day, in UTC.
         let time = self.at.as_deref().and_then(|at| at.get(11..19)).unwrap_or("--:--:--");
-        let words = [
+        let fields = [
             self.cluster.as_deref(),
             self.bundle.as_deref(),
             self.commit.as_deref().map(short),
@@ -135,15 +132,15 @@ impl Event {
             self.message.as_deref(),
         ];
         let mut line = format!("{time} {}", self.kind.as_str());
-        for word in words.into_iter().flatten() {
+        for field in fields.into_iter().flatten() {
             line.push(' ');
-            line.push_str(&proto_model::printable::line(word));
+            line.push_str(&proto_model::printable::line(field));
         }
         line
     }
 }
 
-/// What happened between two states, the sources first. Before the first state there was nothing.
+/// The events between two statuses, source events first. Pass an empty status as `before` for the first one.
 #[must_use]
 pub fn changes(before: &Status, after: &Status, now_unix_millis: u64) -> Vec<Event> {
     let mut events = Vec::new();
@@ -214,7 +211,7 @@ fn bundle_change(old: Option<&Bundle>, new: &Bundle, cluster: &str, now: u64) ->
         sync: Some(new.sync.clone()),
         health: Some(new.health.clone()),
         message: (!why.is_empty()).then_some(why),
-        // That a cluster is away is told once, not for each of its bundles.
+        // An offline cluster is reported once, not once per bundle.
         is_minor: is_same_content || new.hold.as_ref().is_some_and(|hold| hold.kind == "offline"),
         ..Event::new(Kind::BundleChanged, now).of_cluster(cluster)
     })

@@ -1,4 +1,4 @@
-//! The example fleet, or a folder that is no repository, in a Git repository of its own.
+//! Creates a Git repository for `drover up` from the built-in example or from a plain directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,39 +8,35 @@ use anyhow::{Context, Result, bail};
 
 use crate::output::shell_word;
 
-/// `examples/retail`: path and content of each file.
+/// The path and content of each file in `examples/retail`.
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/example.rs"));
-/// The branch of the repository.
 pub const BRANCH: &str = "main";
-/// A file whose change is seen at once.
+/// The file that `drover up` suggests editing, because a change to it deploys quickly.
 const FILE_TO_EDIT: &str = "storefront/config.yaml";
-/// Commits of the example name nobody.
+/// Git settings for the generated repository, so that commits work without the user's identity or signing key.
 const AUTHOR: &[(&str, &str)] =
     &[("user.name", "Drover example"), ("user.email", "example@drover.invalid"), ("commit.gpgsign", "false")];
 
-/// Whether a path is a folder and no repository.
+/// Whether `path` is a directory but not a Git repository, bare or otherwise.
 #[must_use]
 pub fn is_plain(path: &Path) -> bool {
     path.is_dir() && !path.join(".git").exists() && !path.join("HEAD").exists()
 }
 
-/// A fleet to try things on.
+/// The generated repository.
 pub struct Example {
     repository: PathBuf,
 }
 
 impl Example {
-    /// Writes these files, or those of the example, into a new repository and commits them. One that is there already, perhaps with commits of
-    /// its user, stays as it is.
-    ///
-    /// # Errors
-    /// Files cannot be written, or `git` cannot be run.
+    /// Creates a repository and commits `files`, or the built-in example. An existing repository is left unchanged,
+    /// because it may contain the user's commits.
     pub fn create(repository: &Path, files: Option<&Path>) -> Result<Self> {
         let example = Self { repository: repository.to_path_buf() };
         if repository.join(".git").exists() {
             return Ok(example);
         }
-        fs::create_dir_all(repository).with_context(|| format!("cannot make {}", repository.display()))?;
+        fs::create_dir_all(repository).with_context(|| format!("cannot create {}", repository.display()))?;
         match files {
             Some(folder) => copy(folder, repository)?,
             None => {
@@ -49,37 +45,39 @@ impl Example {
                 }
             }
         }
-        // Made elsewhere and moved into place last: a run that is killed in between leaves no half repository.
-        let made = format!("--separate-git-dir={}", repository.join(".git.new").display());
-        example.git(&["init", "--quiet", "--initial-branch", BRANCH, &made])?;
+        // Build the repository in `.git.new` and rename it last, so that an interrupted run leaves no partial `.git`.
+        let git_dir = format!("--separate-git-dir={}", repository.join(".git.new").display());
+        example.git(&["init", "--quiet", "--initial-branch", BRANCH, &git_dir])?;
         fs::remove_file(repository.join(".git")).context("cannot move the new repository into place")?;
-        let unlinked = ["--git-dir=.git.new", "--work-tree=."];
+        let git_flags = ["--git-dir=.git.new", "--work-tree=."];
         for (name, value) in AUTHOR {
-            example.git(&[&unlinked[..], &["config", name, value]].concat())?;
+            example.git(&[&git_flags[..], &["config", name, value]].concat())?;
         }
-        example.git(&[&unlinked[..], &["add", "--all", "--", ".", ":!.git.new"]].concat())?;
-        example.git(&[&unlinked[..], &["commit", "--quiet", "--message", "the first commit"]].concat())?;
+        example.git(&[&git_flags[..], &["add", "--all", "--", ".", ":!.git.new"]].concat())?;
+        example.git(&[&git_flags[..], &["commit", "--quiet", "--message", "Initial commit"]].concat())?;
         fs::rename(repository.join(".git.new"), repository.join(".git"))
             .context("cannot move the new repository into place")?;
         Ok(example)
     }
 
-    /// The file to edit and the command that commits it.
+    /// A file to edit, and the command that commits the edit.
     #[must_use]
     pub fn hint(&self) -> (PathBuf, String) {
         let file = self.repository.join(FILE_TO_EDIT);
         let (file, message) =
-            if file.exists() { (file, "storefront: a new banner") } else { (self.repository.clone(), "a change") };
+            if file.exists() { (file, "Change the banner") } else { (self.repository.clone(), "Try a change") };
         (file, format!("git -C {} commit -am \"{message}\"", shell_word(&self.repository)))
     }
 
     fn git(&self, arguments: &[&str]) -> Result<()> {
         let mut command = Command::new("git");
         command.current_dir(&self.repository).args(arguments);
-        // What the user configured, such as hooks or signatures, is about their own repositories.
+        // Ignore the user's Git configuration, such as hooks and commit signing.
         command.env("GIT_CONFIG_NOSYSTEM", "1").env("GIT_CONFIG_GLOBAL", "/dev/null");
         command.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
-        let output = command.output().context("cannot run git; install it, the example is a Git repository")?;
+        let output = command
+            .output()
+            .context("cannot run git, which `drover up` needs to create its repository; install Git")?;
         if !output.status.success() {
             bail!("`git {}` failed: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr).trim());
         }
@@ -126,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_told_from_a_repository() {
+    fn distinguishes_plain_directory_from_repository() {
         let folder = tempfile::tempdir().unwrap();
         assert!(is_plain(folder.path()));
         assert!(!is_plain(Path::new("https://git.example.com/acme/fleet.git")));
@@ -138,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_example_is_committed_and_its_user_can_go_on() {
+    fn commits_example_and_keeps_later_commits() {
         let folder = tempfile::tempdir().unwrap();
         let repository = folder.path().join("source");
         let (file, _) = Example::create(&repository, None).unwrap().hint();
@@ -146,15 +144,15 @@ mod tests {
         assert_eq!(git(&repository, &["log", "--format=%an", "main"]), "Drover example");
         assert_eq!(git(&repository, &["ls-files"]).lines().count(), FILES.len());
         let text = fs::read_to_string(&file).unwrap();
-        assert!(text.contains("banner: "), "the hint speaks of a banner");
+        assert!(text.contains("banner: "), "the suggested commit message mentions a banner");
         fs::write(&file, text.replace("Welcome", "Hello")).unwrap();
-        git(&repository, &["commit", "-qam", "storefront: a new banner"]);
+        git(&repository, &["commit", "-qam", "Change the banner"]);
         Example::create(&repository, None).unwrap();
         assert_eq!(git(&repository, &["rev-list", "--count", "main"]), "2");
     }
 
     #[test]
-    fn a_folder_can_take_the_place_of_the_built_in_files() {
+    fn copies_directory_instead_of_example() {
         let folder = tempfile::tempdir().unwrap();
         let files = folder.path().join("files");
         write(&files.join("a/b.yaml"), b"x: 1\n").unwrap();

@@ -1,4 +1,4 @@
-//! The fleet of one run: the hub, the spokes, and what is seen of them.
+//! Runs the local fleet of `drover up`: starts the hub and spokes, watches their status and shuts them down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -28,31 +28,30 @@ use crate::output::{self, time};
 use crate::programs::Program;
 use crate::view::Status;
 
-/// Between two looks at the clock and at the programs.
+/// How often to check the deadline and the child processes.
 const TICK: Duration = Duration::from_millis(500);
-/// Between two attempts to watch the hub.
+/// Delay before reconnecting a failed watch.
 const WATCH_PAUSE: Duration = Duration::from_millis(300);
-/// How long a token is good for: the spoke starts right after it was made.
+/// Short, because the spoke starts right after its token is created.
 const TOKEN_TTL: Duration = Duration::from_secs(300);
 
-/// How a run came to its end.
+/// Why the run ended.
 pub enum Outcome {
-    /// Somebody ended it.
+    /// A signal such as Ctrl-C arrived.
     Interrupted,
-    /// `--until-settled`: it has.
+    /// The fleet settled within `--until-settled`.
     Settled,
-    /// `--until-settled`: it has not in time.
+    /// `--until-settled` expired.
     NotSettled(Vec<Reason>),
 }
 
-/// What is known of the hub.
+/// The latest status from the hub, and the error if the watch has failed since.
 #[derive(Clone, Default)]
 struct News {
     status: Status,
     error: Option<String>,
 }
 
-/// The fleet of one run.
 pub struct Fleet {
     arguments: Arguments,
     folder: Folder,
@@ -69,10 +68,7 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Makes the work folder and the example, if it is wanted.
-    ///
-    /// # Errors
-    /// Files cannot be written, or a program is missing.
+    /// Creates the work directory and, if needed, the Git repository.
     pub fn prepare(arguments: Arguments) -> Result<Self> {
         Program::Hub.path()?;
         Program::Spoke.path()?;
@@ -100,12 +96,9 @@ impl Fleet {
         })
     }
 
-    /// Starts everything and shows what happens, until something ends it.
-    ///
-    /// # Errors
-    /// Something cannot be started, or the hub ended.
+    /// Starts the fleet and reports its progress until `--until-settled` is decided or an error occurs.
     pub async fn run(&mut self) -> Result<Outcome> {
-        let deadline = self.arguments.until_settled.map(|span| Instant::now() + span);
+        let deadline = self.arguments.until_settled.map(|timeout| Instant::now() + timeout);
         let started = Event::new(Kind::Started, time::now_unix_millis());
         self.show.event(&started.saying(self.folder.path().display().to_string()))?;
         let context = self.start_hub().await?;
@@ -127,7 +120,7 @@ impl Fleet {
         let mut tick = tokio::time::interval(TICK);
         loop {
             tokio::select! {
-                changed = news.changed() => changed.context("nobody watches the hub any more")?,
+                changed = news.changed() => changed.context("the task that watches the hub has stopped")?,
                 _ = tick.tick() => {}
             }
             self.look_after_programs()?;
@@ -147,11 +140,11 @@ impl Fleet {
         }
     }
 
-    /// Makes the hub the first time, starts its replicas, and puts their addresses into the context.
+    /// Creates the hub on the first run, starts its replicas and saves their addresses in the context.
     async fn start_hub(&mut self) -> Result<Context> {
         let count = usize::from(self.arguments.replicas);
         let mut addresses = Vec::new();
-        // All that there are, however many are wanted now: a hub needs more than half of them.
+        // Start every existing replica, even if fewer were requested, because the hub needs a majority of them.
         for number in 1..=count.max(self.folder.replicas()) {
             let dir = self.folder.replica(number);
             let is_new = !dir.exists();
@@ -164,7 +157,7 @@ impl Fleet {
             self.hubs.push(child);
             addresses.push(address);
             if is_new {
-                // Each is made known by those before.
+                // The next replica joins through the ones that are already running.
                 Context::load(Some(&self.folder.context()))?.move_to(addresses.clone())?;
             }
         }
@@ -175,7 +168,6 @@ impl Fleet {
         Ok(context)
     }
 
-    /// The command that runs a replica.
     fn run_hub(&self, dir: &Path) -> Result<Command> {
         let mut command = Command::new(Program::Hub.path()?);
         command.arg("run").arg("--dir").arg(dir);
@@ -192,53 +184,57 @@ impl Fleet {
         Ok(command)
     }
 
-    /// Where everything is and what to try. It goes to stderr, or above the table.
+    /// Prints the paths in use and suggests what to try, on stderr or above the live table.
     fn introduce(&mut self) -> Result<()> {
         let folder = self.folder.path().display();
         let shell = output::shell_word;
-        let keeps = if self.folder.is_temporary() { "goes when this ends; --dir keeps one" } else { "is kept" };
-        let mut text = format!("\nWork folder  {folder} ({keeps}; logs are in it)\nSource       {}\n", self.source);
+        let retention =
+            if self.folder.is_temporary() { "deleted on exit unless you pass --dir" } else { "kept on exit" };
+        let mut text =
+            format!("\nWork folder  {folder} (contains the logs; {retention})\nSource       {}\n", self.source);
         if self.folder.is_temporary() && !self.arguments.kubeconfigs.is_empty() {
-            text.push_str("Real clusters remember their hub and refuse another: --dir keeps this one for next time.\n");
+            text.push_str(
+                "A real cluster stays bound to its first hub and rejects any other. Pass --dir to reuse this hub.\n",
+            );
         }
         if let Some(example) = &self.example {
             let (file, commit) = example.hint();
             let lines = [format!("  edit    {}", file.display()), format!("  commit  {commit}")];
-            let title = "Change something and watch it arrive, a second after the commit:".to_owned();
+            let title = "Commit a change and watch it deploy:".to_owned();
             text.push_str(&format!("\n{title}\n{}\n", lines.join("\n")));
             self.show.keep_in_sight([vec![String::new(), title], lines.to_vec()].concat());
         }
-        let own = std::env::current_exe().context("cannot tell where this program lies")?;
+        let binary = std::env::current_exe().context("cannot determine the path of the drover binary")?;
         text.push_str(&format!(
-            "\nIn another terminal:\n  export DROVER_CONTEXT={}\n  {} status\n\nCtrl-C ends everything.\n",
+            "\nIn another terminal:\n  export DROVER_CONTEXT={}\n  {} status\n\nPress Ctrl-C to stop the fleet.\n",
             shell(&self.folder.context()),
-            shell(&own)
+            shell(&binary)
         ));
         self.show.tell(&text)
     }
 
-    /// Without its hub a run is over; a spoke that died is told, and shows as not connected.
+    /// Reports processes that have exited. Fails if no hub replica is left; a dead spoke only shows as disconnected.
     fn look_after_programs(&mut self) -> Result<()> {
         let mut replicas = Vec::new();
         for mut replica in std::mem::take(&mut self.hubs) {
             match replica.death() {
-                Some(death) if replicas.is_empty() && self.arguments.replicas == 1 => return Err(anyhow!(death)),
-                Some(death) => self.show.tell(&death)?,
+                Some(message) if replicas.is_empty() && self.arguments.replicas == 1 => return Err(anyhow!(message)),
+                Some(message) => self.show.tell(&message)?,
                 None => replicas.push(replica),
             }
         }
         self.hubs = replicas;
         if self.hubs.is_empty() {
-            bail!("no replica of the hub runs any more");
+            bail!("all hub replicas have exited");
         }
         let mut running = Vec::new();
         for mut spoke in std::mem::take(&mut self.spokes) {
             match spoke.death() {
-                Some(death) => {
+                Some(message) => {
                     let event = Event::new(Kind::Died, time::now_unix_millis()).of_cluster(spoke.name());
-                    let headline = death.lines().next().unwrap_or_default();
+                    let headline = message.lines().next().unwrap_or_default();
                     self.show.event(&event.saying(headline.trim_start_matches(spoke.name()).trim_start()))?;
-                    self.show.tell(&death)?;
+                    self.show.tell(&message)?;
                 }
                 None => running.push(spoke),
             }
@@ -247,7 +243,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// Tells what changed since the state that was seen last.
+    /// Stores the new status and reports what changed.
     fn take(&mut self, news: News) -> Result<()> {
         for event in event::changes(&self.news.status, &news.status, time::now_unix_millis()) {
             self.show.event(&event)?;
@@ -256,7 +252,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// Starts a spoke for each cluster that has none yet: all at first, later those that a commit adds.
+    /// Starts a spoke for each cluster that has none, including clusters that later commits add.
     async fn start_spokes(&mut self, client: &mut Client) -> Result<()> {
         let Arguments { clusters: count, kubeconfigs, .. } = &self.arguments;
         let has_joined = |name: &str| self.folder.has_joined(name);
@@ -264,12 +260,12 @@ impl Fleet {
         let Some(wanted) = wanted else { return Ok(()) };
         let is_first = self.clusters.is_empty() && self.spokes.is_empty();
         if is_first && count.is_some() && wanted.values().any(|start| start.is_declared) {
-            self.show.tell("--clusters has no effect here: the source declares its clusters")?;
+            self.show.tell("--clusters is ignored because the source declares its own clusters")?;
         }
         let missing: BTreeMap<String, Start> =
             wanted.into_iter().filter(|(name, _)| !self.clusters.contains(name)).collect();
         for (name, start) in missing {
-            // With --dir an earlier run may have used other clusters.
+            // Start at most one spoke per kubeconfig; with --dir, an earlier run may have used other clusters.
             if !kubeconfigs.is_empty() && self.clusters.len() == kubeconfigs.len() {
                 break;
             }
@@ -290,14 +286,14 @@ impl Fleet {
         }
     }
 
-    /// A cluster that is not connected is explained by its spoke's log, which may go with the folder.
+    /// Adds the spoke's last logged error to each disconnected cluster, because a temporary log is about to be deleted.
     fn with_last_words(&self, mut reasons: Vec<Reason>) -> Vec<Reason> {
         let is_connected =
             |name: &str| self.news.status.clusters.iter().any(|cluster| cluster.cluster == name && cluster.connected);
         for reason in &mut reasons {
             let name = reason.cluster.as_deref().filter(|name| !is_connected(name));
-            if let Some(words) = name.and_then(|name| last_words(&self.folder.log(name))) {
-                reason.message.push_str(&format!("; its spoke said: {words}"));
+            if let Some(error) = name.and_then(|name| last_words(&self.folder.log(name))) {
+                reason.message.push_str(&format!("; last error in the spoke's log: {error}"));
             }
         }
         reasons
@@ -312,17 +308,14 @@ impl Fleet {
         Ok(())
     }
 
-    /// Ends the spokes, then the hub, and says how the run went.
-    ///
-    /// # Errors
-    /// Stdout is closed, or a temporary folder cannot be removed.
+    /// Stops the spokes, then the hub, and reports the outcome.
     pub async fn end(mut self, outcome: &Result<Outcome>, hurry: impl Future<Output = ()>) -> Result<ExitCode> {
         let groups = vec![std::mem::take(&mut self.spokes), std::mem::take(&mut self.hubs)];
         child::end(groups, hurry).await;
         let ended = Event::new(Kind::Ended, time::now_unix_millis());
         let code = match outcome {
             Ok(Outcome::Interrupted) if self.arguments.until_settled.is_some() => {
-                self.show.event(&ended.saying("interrupted before it settled"))?;
+                self.show.event(&ended.saying("interrupted before the fleet settled"))?;
                 ExitCode::FAILURE
             }
             Ok(Outcome::Interrupted) => {
@@ -347,7 +340,7 @@ impl Fleet {
         let folder = self.folder.path().to_path_buf();
         self.folder.close()?;
         if is_kept {
-            output::tell(&format!("Everything has ended; --dir {} goes on from here.", output::shell_word(&folder)));
+            output::tell(&format!("The fleet has stopped. Restart it with --dir {}.", output::shell_word(&folder)));
         }
         Ok(code)
     }
@@ -357,7 +350,7 @@ impl Fleet {
             let event = Event::new(Kind::Unsettled, time::now_unix_millis()).saying(&reason.message);
             self.show.event(&Event { cluster: reason.cluster.clone(), ..event })?;
         }
-        output::tell("drover: not settled in time:");
+        output::tell("drover: the fleet has not settled in time:");
         for reason in reasons {
             output::tell(&format!("  {reason}"));
         }
@@ -365,20 +358,22 @@ impl Fleet {
     }
 }
 
-/// A path is made absolute, since the hub may run elsewhere; a URL stays as it is.
+/// Makes a path absolute, because the hub may use another working directory. URLs are returned unchanged.
 fn absolute(source: &str) -> Result<String> {
-    // A colon may belong to a form of address that the hub knows.
+    // A colon may be part of an scp-style Git address.
     if source.contains("://") || (source.contains(':') && !Path::new(source).exists()) {
         return Ok(source.to_owned());
     }
     if !Path::new(source).exists() {
-        bail!("there is no folder {source}\n--source takes the path or the https URL of a Git repository");
+        bail!("source {source} does not exist\n--source takes the path or https URL of a Git repository");
     }
     let path = std::fs::canonicalize(source).with_context(|| format!("cannot read {source}"))?;
-    path.into_os_string().into_string().map_err(|path| anyhow!("{} is not UTF-8; move the repository", path.display()))
+    path.into_os_string()
+        .into_string()
+        .map_err(|path| anyhow!("path {} is not valid UTF-8; move the repository", path.display()))
 }
 
-/// A token for one cluster alone. A spoke that has joined before needs one only where the hub has another address.
+/// Creates a single-use token. A spoke that has already joined needs one only if the hub's address has changed.
 async fn join_token(client: &mut Client, name: &str, start: &Start) -> Result<String> {
     let (key, value) = clusters::LOCAL_LABEL;
     let token = CreateJoinToken {
@@ -405,13 +400,13 @@ fn start_spoke(folder: &Folder, name: &str, start: &Start, token: Option<String>
         }
     }
     if let Some(token) = token {
-        // Not as an argument, which every process of the machine can read.
+        // Passed in the environment, because every local process can read command-line arguments.
         command.env("DROVER_TOKEN", token);
     }
     Child::start(name, command, &folder.log(name), false)
 }
 
-/// Watches the hub, as long as it takes.
+/// Publishes the hub's status to `sender`, reconnecting until the task is aborted.
 async fn follow(mut client: Client, sender: watch::Sender<News>) {
     loop {
         let error = match client.watch(&[], &[]).await {
@@ -420,8 +415,8 @@ async fn follow(mut client: Client, sender: watch::Sender<News>) {
                     Some(Ok(answer)) => {
                         sender.send_replace(News { status: answer.into(), error: None });
                     }
-                    Some(Err(status)) => break format!("the hub ended the stream: {}", status.message()),
-                    None => break "the hub ended the stream".to_owned(),
+                    Some(Err(status)) => break format!("the hub closed the status stream: {}", status.message()),
+                    None => break "the hub closed the status stream".to_owned(),
                 }
             },
             Err(error) => error.to_string(),
@@ -431,7 +426,7 @@ async fn follow(mut client: Client, sender: watch::Sender<News>) {
     }
 }
 
-/// Tells a child to end with this very process; whoever adopts an orphan has another id.
+/// The flag that makes a child exit with this process. The pid lets the child detect that it was already orphaned.
 pub(super) fn die_with_us() -> String {
     format!("--die-with-parent={}", std::process::id())
 }

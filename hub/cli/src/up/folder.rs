@@ -1,4 +1,4 @@
-//! The work folder of a run: the hub, the spokes, the logs, and the example's Git repository.
+//! Manages the work directory of `drover up`, which holds the hub, the spokes, their logs and the Git repository.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -8,98 +8,87 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use tempfile::TempDir;
 
-/// What is told of the log of a program that died.
+/// Number of log lines to show when a process fails.
 const TAIL_LINES: usize = 12;
-/// What is read of it.
+/// How much of the log to read to find those lines.
 const TAIL_BYTES: u64 = 16 * 1024;
 
-/// A work folder that this run alone uses.
+/// A work directory, locked against other `drover up` processes.
 pub struct Folder {
     path: PathBuf,
-    // Released when the run ends, however it ends.
+    // The kernel releases the lock even if this process is killed.
     _lock: File,
     temporary: Option<TempDir>,
 }
 
 impl Folder {
-    /// The folder that is named, made where it is missing, else a temporary one.
-    ///
-    /// # Errors
-    /// It cannot be made, or another run uses it.
+    /// Opens or creates the given directory, or creates a temporary one.
     pub fn open(named: Option<&Path>) -> Result<Self> {
         let (path, temporary) = match named {
-            Some(path) => (std::path::absolute(path).context("cannot tell the current folder")?, None),
+            Some(path) => (std::path::absolute(path).context("cannot determine the current directory")?, None),
             None => {
                 let folder = tempfile::Builder::new().prefix("drover-up-").tempdir();
-                let folder = folder.context("cannot make a temporary folder; name one with --dir")?;
+                let folder = folder.context("cannot create a temporary directory; choose a directory with --dir")?;
                 (folder.path().to_path_buf(), Some(folder))
             }
         };
-        let make = |path: &Path| fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
-        make(&path.join("logs")).with_context(|| format!("cannot make {}", path.display()))?;
-        make(&path.join("spokes")).with_context(|| format!("cannot make {}", path.display()))?;
+        let create = |path: &Path| fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
+        create(&path.join("logs")).with_context(|| format!("cannot create {}", path.display()))?;
+        create(&path.join("spokes")).with_context(|| format!("cannot create {}", path.display()))?;
         let lock = lock(&path.join("lock"))?;
         Ok(Self { path, _lock: lock, temporary })
     }
 
-    /// Whether the folder goes with the run.
     #[must_use]
     pub fn is_temporary(&self) -> bool {
         self.temporary.is_some()
     }
 
-    /// The folder.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The directory of a replica of the hub, by its number from 1.
+    /// The data directory of a hub replica. Replicas are numbered from 1.
     #[must_use]
     pub fn replica(&self, number: usize) -> PathBuf {
         self.path.join(if number == 1 { "hub".to_owned() } else { format!("hub-{number}") })
     }
 
-    /// How many replicas the hub had before.
+    /// The number of replicas that already have a data directory.
     #[must_use]
     pub fn replicas(&self) -> usize {
         (1..).take_while(|number| self.replica(*number).exists()).count()
     }
 
-    /// The administrator's context.
+    /// The admin context file.
     #[must_use]
     pub fn context(&self) -> PathBuf {
         self.path.join("context.json")
     }
 
-    /// A spoke's directory.
     #[must_use]
     pub fn spoke(&self, cluster: &str) -> PathBuf {
         self.path.join("spokes").join(cluster)
     }
 
-    /// Whether a spoke has joined from its directory.
     #[must_use]
     pub fn has_joined(&self, cluster: &str) -> bool {
         self.spoke(cluster).join("enrolment.json").exists()
     }
 
-    /// The repository with the example.
+    /// The generated Git repository.
     #[must_use]
     pub fn source(&self) -> PathBuf {
         self.path.join("source")
     }
 
-    /// The log of a program.
     #[must_use]
     pub fn log(&self, name: &str) -> PathBuf {
         self.path.join("logs").join(format!("{name}.log"))
     }
 
-    /// Removes a temporary folder.
-    ///
-    /// # Errors
-    /// Something in it cannot be removed.
+    /// Releases the lock, and deletes the directory if it is temporary.
     pub fn close(self) -> Result<()> {
         match self.temporary {
             Some(folder) => folder.close().with_context(|| format!("cannot remove {}", self.path.display())),
@@ -114,14 +103,14 @@ fn lock(path: &Path) -> Result<File> {
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => bail!(
-            "another `drover up` uses {}\nend it, or name another folder with --dir",
+            "another `drover up` is using {}\nstop it, or choose another directory with --dir",
             path.parent().unwrap_or(path).display()
         ),
         Err(TryLockError::Error(error)) => Err(error).with_context(|| format!("cannot lock {}", path.display())),
     }
 }
 
-/// The last lines of a log, for people; empty where there are none.
+/// The last lines of a log, indented.
 #[must_use]
 pub fn tail(path: &Path) -> String {
     let read = || -> io::Result<Vec<u8>> {
@@ -132,7 +121,7 @@ pub fn tail(path: &Path) -> String {
         file.take(TAIL_BYTES).read_to_end(&mut text)?;
         Ok(text)
     };
-    // A log that cannot be read has nothing to tell.
+    // An unreadable log is treated as empty.
     let text = read().unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
     let lines: Vec<&str> = text.lines().collect();
@@ -140,15 +129,15 @@ pub fn tail(path: &Path) -> String {
     lines.get(first..).unwrap_or_default().iter().map(|line| format!("  {line}\n")).collect()
 }
 
-/// The last warning or error in a log, without its time; `None` where there is none.
+/// The last warning or error in a log, without its timestamp and level.
 #[must_use]
 pub fn last_words(path: &Path) -> Option<String> {
     let text = tail(path);
-    let of_line = |line: &str| {
+    let message = |line: &str| {
         let levels = [" WARN ", " ERROR "];
         levels.iter().find_map(|level| Some(line.split_once(level)?.1.trim().to_owned()))
     };
-    text.lines().rev().find_map(of_line)
+    text.lines().rev().find_map(message)
 }
 
 #[cfg(test)]
@@ -158,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_has_one_run_and_a_temporary_one_goes_with_it() {
+    fn locks_directory_and_deletes_only_temporary_ones() {
         let named = tempfile::tempdir().unwrap();
         let folder = Folder::open(Some(named.path())).unwrap();
         assert!(Folder::open(Some(named.path())).is_err());
@@ -172,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_is_the_end_of_a_log() {
+    fn tail_returns_last_lines() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("x.log");
         assert_eq!(tail(&path), "");
@@ -184,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_words_are_those_of_the_last_trouble() {
+    fn finds_last_warning_or_error() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("x.log");
         assert_eq!(last_words(&path), None);

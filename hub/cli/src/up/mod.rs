@@ -1,4 +1,4 @@
-//! `drover up`: a whole fleet on one machine, with the real programs, over loopback.
+//! `drover up`: runs a complete fleet on one machine, using the real hub and spoke binaries over loopback.
 
 pub mod child;
 pub mod clusters;
@@ -24,31 +24,32 @@ use crate::output::time::parse_span;
 use clusters::Kubeconfig;
 use fleet::{Fleet, Outcome};
 
-/// Arguments of `drover up`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The Git repository to read, a path or an https URL; a folder that is none is copied into one [default: an example]
+    /// Git repository to deploy, as a path or https URL; a plain directory is copied into a new repository [default: a
+    /// built-in example]
     #[arg(long, value_name = "URL|PATH")]
     source: Option<String>,
-    /// The branch or tag to follow
+    /// Branch or tag to follow [default: main]
     #[arg(long = "ref", value_name = "REF", requires = "source")]
     reference: Option<String>,
-    /// The folder inside the repository
+    /// Directory within the repository
     #[arg(long, value_name = "PATH", requires = "source")]
     path: Option<String>,
-    /// Clusters to start if the source declares none [default: 3]
+    /// Number of clusters to start if the source declares none [default: 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=200))]
     clusters: Option<u16>,
-    /// Replicas of the hub to start, each a process of its own: one of three may die
+    /// Number of hub replicas, each in its own process; 3 replicas tolerate one failure
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u8).range(1..=9))]
     replicas: u8,
-    /// Use this real cluster in place of one in memory; repeat for more, in the order of the declared names
+    /// Use a real cluster instead of a simulated one (repeatable); kubeconfigs are matched to declared clusters in name
+    /// order, and only those clusters run
     #[arg(long = "kubeconfig", value_name = "FILE[:CONTEXT]", value_parser = Kubeconfig::parse)]
     kubeconfigs: Vec<Kubeconfig>,
-    /// Keep everything in this folder, and go on from there next time [default: a temporary one]
+    /// Keep all state in this directory and reuse it on the next run [default: a temporary directory]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// End with exit code 0 once every cluster runs what Git says, or with 1 after this time
+    /// Exit 0 as soon as every cluster matches Git and is healthy, or exit 1 after this timeout
     #[arg(long, value_name = "DURATION", value_parser = parse_span)]
     until_settled: Option<Duration>,
     #[command(flatten)]
@@ -57,10 +58,6 @@ pub struct Arguments {
     output: Output,
 }
 
-/// Starts the fleet, shows it, and ends it.
-///
-/// # Errors
-/// Something cannot be started, or ended early.
 pub async fn run(arguments: Arguments) -> Result<ExitCode> {
     let mut signals = Signals::listen()?;
     let mut fleet = Fleet::prepare(arguments)?;
@@ -68,14 +65,14 @@ pub async fn run(arguments: Arguments) -> Result<ExitCode> {
         outcome = fleet.run() => outcome,
         () = signals.next() => Ok(Outcome::Interrupted),
     };
-    // A second Ctrl-C means: at once.
+    // A second Ctrl-C kills the children immediately.
     let code = fleet.end(&outcome, signals.next()).await;
-    // What stopped the run matters more than what went wrong with ending it.
+    // An error from the run takes precedence over an error from the shutdown.
     outcome?;
     code
 }
 
-/// The signals that end a run.
+/// The signals that stop the fleet: SIGINT, SIGTERM and SIGHUP.
 struct Signals([Signal; 3]);
 
 impl Signals {

@@ -1,4 +1,4 @@
-//! How a run is shown: a live table on a terminal, else a line for each event, for people or as JSON.
+//! Prints the progress of `drover up`: a live table on a terminal, otherwise one line or document per event.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -12,32 +12,28 @@ use crate::output::table::{Look, Tone, cut};
 use crate::output::{self, Format};
 use crate::view::Status;
 
-/// Events below the table.
+/// Number of recent events shown below the table.
 const EVENTS_SHOWN: usize = 6;
-/// Lines around the table: a sentence, a gap above and one below.
+/// The summary line and the blank lines above and below the table.
 const LINES_AROUND: usize = 3;
 
-/// Where events and states go.
 pub enum Show {
-    /// A table that is redrawn, the last events below it.
+    /// A table that is redrawn in place, with recent events below it.
     Live {
-        /// Where it is drawn.
         screen: Screen,
-        /// The last events.
         events: VecDeque<String>,
-        /// What to try next, below everything.
+        /// Suggested next steps, shown at the bottom.
         hint: Vec<String>,
     },
-    /// A line for each event.
+    /// One line of text per event.
     Lines,
-    /// A line of JSON for each event.
+    /// One line of JSON per event.
     Json,
-    /// A document of YAML for each event.
+    /// One YAML document per event.
     Yaml,
 }
 
 impl Show {
-    /// What stdout and `-o` ask for.
     #[must_use]
     pub fn new(format: Format) -> Self {
         let screen = Screen::of_stdout();
@@ -51,10 +47,6 @@ impl Show {
         }
     }
 
-    /// Takes an event.
-    ///
-    /// # Errors
-    /// Stdout is closed.
     pub fn event(&mut self, event: &Event) -> Result<()> {
         match self {
             Self::Json => {
@@ -74,10 +66,7 @@ impl Show {
         }
     }
 
-    /// Draws the state, where states are drawn.
-    ///
-    /// # Errors
-    /// Stdout is closed.
+    /// Redraws the live table. Does nothing in the other modes.
     pub fn state(&mut self, status: &Status, clusters: &BTreeSet<String>) -> Result<()> {
         let Self::Live { screen, events, hint } = self else { return Ok(()) };
         let (width, height) = screen.size();
@@ -85,17 +74,14 @@ impl Show {
         screen.draw(&frame(status, clusters, events, hint, height, look))
     }
 
-    /// Keeps lines in sight that say what to try next, where a state is drawn over what was told.
+    /// Sets the lines that stay visible below the live table.
     pub fn keep_in_sight(&mut self, lines: Vec<String>) {
         if let Self::Live { hint, .. } = self {
             *hint = lines;
         }
     }
 
-    /// Writes something that stays.
-    ///
-    /// # Errors
-    /// Stdout is closed.
+    /// Prints a message that the live table does not overwrite.
     pub fn tell(&mut self, text: &str) -> Result<()> {
         match self {
             Self::Live { screen, .. } => screen.print(&format!("{text}\n")),
@@ -107,7 +93,7 @@ impl Show {
     }
 }
 
-/// A sentence, the table, the last events, and what to try next. Pure.
+/// Formats one frame: the summary, the table, recent events and the hint.
 #[must_use]
 pub fn frame(
     status: &Status,
@@ -118,7 +104,7 @@ pub fn frame(
     look: Look,
 ) -> String {
     let mut text = sentence(status, clusters) + "\n\n";
-    // In a low window the last events go first: the table and what to try next matter more.
+    // In a short window, drop events first; the table and the hint matter more.
     let room_for_events = height.saturating_sub(LINES_AROUND + 1 + clusters.len() + hint.len());
     let events = || events.iter().skip(events.len().saturating_sub(room_for_events));
     let room = height.saturating_sub(LINES_AROUND + events().len() + hint.len());
@@ -140,14 +126,14 @@ pub fn frame(
 }
 
 fn sentence(status: &Status, clusters: &BTreeSet<String>) -> String {
-    let ours = || status.clusters.iter().filter(|cluster| clusters.contains(&cluster.cluster));
-    let connected = ours().filter(|cluster| cluster.connected).count();
-    let ranks: Vec<Rank> = ours()
+    let started = || status.clusters.iter().filter(|cluster| clusters.contains(&cluster.cluster));
+    let connected = started().filter(|cluster| cluster.connected).count();
+    let ranks: Vec<Rank> = started()
         .flat_map(|cluster| cluster.bundles.iter().map(|bundle| ranking::of_bundle(bundle, cluster.connected)))
         .collect();
-    let fine = ranks.iter().filter(|rank| **rank == Rank::Fine).count();
+    let healthy = ranks.iter().filter(|rank| **rank == Rank::Fine).count();
     format!(
-        "{connected} of {} clusters connected, {fine} of {} bundles Applied and Healthy",
+        "{connected} of {} clusters connected, {healthy} of {} bundles Applied and Healthy",
         clusters.len(),
         ranks.len()
     )

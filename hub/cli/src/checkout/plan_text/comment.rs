@@ -48,10 +48,15 @@ fn head(plan: &Plan) -> String {
     }
     let defects = plan.defects.iter().map(|defect| defect_line(&defect.file, defect.line, &defect.message));
     out += &list(defects.map(|defect| format!("- {}\n", code(&defect))), "more defect");
-    let held =
-        plan.held.iter().map(|held| format!("\n> **{}** stays as it is: {}\n", line(&held.bundle), code(&held.why)));
+    let held = plan
+        .held
+        .iter()
+        .map(|held| format!("\n> **{}** is held and will not change: {}\n", line(&held.bundle), code(&held.why)));
     out += &list(held, "more held bundle");
-    out + &list(plan.holds.iter().map(|hold| format!("\n> **Guard:** {}\n", hold_words(hold))), "more guard hold")
+    out + &list(
+        plan.holds.iter().map(|hold| format!("\n> **Deletion guard:** {}\n", hold_words(hold))),
+        "more guard hold",
+    )
 }
 
 fn list(items: impl ExactSizeIterator<Item = String>, noun: &str) -> String {
