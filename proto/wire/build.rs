@@ -1,5 +1,4 @@
-//! Compiles the `.proto` files without a protoc on the machine, and keeps their descriptors for
-//! reflection.
+//! Compiles the `.proto` files without needing `protoc`, and saves their descriptors for gRPC reflection.
 
 use std::path::Path;
 use std::{env, error, fs};
@@ -14,7 +13,7 @@ const FILES: [&str; 4] = [
 ];
 
 fn main() -> Result<(), Box<dyn error::Error>> {
-    // Asked when it runs: a checkout may have moved since this was compiled.
+    // Read at run time, because the checkout may have moved since this script was compiled.
     let root = Path::new(&env::var("CARGO_MANIFEST_DIR")?).join("..");
     for file in FILES {
         println!("cargo::rerun-if-changed={}", root.join(file).display());
@@ -22,8 +21,8 @@ fn main() -> Result<(), Box<dyn error::Error>> {
     let descriptors = protox::compile(FILES, [&root])?;
     let out = env::var("OUT_DIR")?;
     fs::write(Path::new(&out).join("descriptors.bin"), descriptors.encode_to_vec())?;
-    // Without the clients' own `connect`, which would clash with the call of that name; channels
-    // are made by those who need certificates on them.
+    // The generated `connect` constructor would clash with the `Connect` RPC. Callers build their own TLS channels
+    // anyway.
     let build = tonic_prost_build::configure().build_transport(false);
     build.bytes(".").btree_map(".").compile_fds(descriptors)?;
     Ok(())

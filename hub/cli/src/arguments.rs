@@ -37,15 +37,15 @@ pub struct Arguments {
     /// Context file with the hub's addresses and your credentials, written by `drover hub init` [default:
     /// ~/.config/drover/context.json]
     // Parsed as an `OsString` so that an empty environment variable is accepted and treated as unset.
-    #[arg(long, global = true, env = context::VARIABLE, hide_env_values = true, value_name = "FILE",
+    #[arg(long, global = true, env = context::ENV_VAR, hide_env_values = true, value_name = "FILE",
         value_parser = clap::builder::OsStringValueParser::new())]
     context: Option<OsString>,
     #[command(subcommand)]
-    verb: Verb,
+    command: Command,
 }
 
 #[derive(Subcommand)]
-enum Verb {
+enum Command {
     /// Run a local fleet: a hub and one spoke per cluster
     ///
     /// Without --source it runs an example fleet. Clusters are simulated in memory unless you pass --kubeconfig. Every
@@ -53,7 +53,8 @@ enum Verb {
     Up(up::Arguments),
     /// Check a working tree for defects
     ///
-    /// Runs the same checks as the hub and prints one `FILE:LINE: defect|note: MESSAGE` line per finding. Exits 1 if there is a defect; notes do not affect the exit code.
+    /// Runs the same checks as the hub and prints one `FILE:LINE: defect|note: MESSAGE` line per finding. Exits 1 if
+    /// there is a defect; notes do not affect the exit code.
     Lint(checkout::lint::Arguments),
     /// Print the manifests that a bundle produces for a cluster
     ///
@@ -78,7 +79,7 @@ enum Verb {
     Status(fleet::status::Arguments),
     /// List clusters, bundles, sources, join tokens or the audit log
     #[command(subcommand)]
-    Get(fleet::get::What),
+    Get(fleet::get::Resource),
     /// Explain why a cluster, or one of its bundles, does not match Git
     Explain(fleet::explain::Arguments),
     /// Compare live objects with the desired state
@@ -97,52 +98,52 @@ enum Verb {
     Resume(fleet::suspend::Resume),
     /// Add, list and remove clusters
     #[command(subcommand)]
-    Cluster(cluster::Verb),
+    Cluster(cluster::Action),
     /// List Git sources and approve rewritten history
     #[command(subcommand)]
-    Source(source::Verb),
+    Source(source::Action),
     /// Inspect and control rollouts
     #[command(subcommand)]
-    Rollout(rollout::Verb),
+    Rollout(rollout::Action),
     /// Roll a bundle back to an earlier release and pin it there
     ///
     /// The rollback ignores soak times and maintenance windows. The bundle ignores new commits until you run `drover
     /// rollback BUNDLE --unpin`.
-    Rollback(rollout::steer::Rollback),
+    Rollback(rollout::actions::Rollback),
     /// List a bundle's recent rollouts
     ///
     /// With `-o wide`, also lists the waves and the failed clusters of each rollout.
     History(rollout::show::Arguments),
     /// Create, back up and restore a hub, and manage its replicas
     #[command(subcommand)]
-    Hub(hub::Verb),
+    Hub(hub::Action),
 }
 
 impl Arguments {
     /// Runs the selected subcommand.
     pub fn run(self) -> Result<ExitCode> {
-        let Self { context, verb } = self;
+        let Self { context, command } = self;
         let context = context.filter(|path| !path.is_empty()).map(PathBuf::from);
         let client = || Ok::<_, anyhow::Error>(Client::new(Context::load(context.as_deref())?));
-        match verb {
-            Verb::Up(arguments) => block_on(up::run(arguments)),
-            Verb::Lint(arguments) => checkout::lint::run(&arguments),
-            Verb::Render(arguments) => checkout::render::run(&arguments),
-            Verb::Lock(arguments) => checkout::lock::run(&arguments),
-            Verb::Plan(arguments) => block_on(checkout::plan::run(arguments)),
-            Verb::Simulate(arguments) => checkout::simulate::run(&arguments),
-            Verb::Status(arguments) => block_on(fleet::status::run(client()?, arguments)),
-            Verb::Get(what) => block_on(fleet::get::run(client()?, what)),
-            Verb::Diff(arguments) => block_on(fleet::diff::run(client()?, arguments)),
-            Verb::Explain(arguments) => block_on(fleet::explain::run(client()?, arguments)),
-            Verb::Suspend(arguments) => block_on(fleet::suspend::suspend(client()?, arguments)),
-            Verb::Resume(arguments) => block_on(fleet::suspend::resume(client()?, arguments)),
-            Verb::Cluster(verb) => block_on(cluster::run(client()?, verb)),
-            Verb::Source(verb) => block_on(source::run(client()?, verb)),
-            Verb::Rollout(verb) => block_on(rollout::run(client()?, verb)),
-            Verb::Rollback(arguments) => block_on(rollout::steer::rollback(client()?, arguments)),
-            Verb::History(arguments) => block_on(rollout::history::run(client()?, arguments)),
-            Verb::Hub(verb) => block_on(hub::run(verb, context)),
+        match command {
+            Command::Up(arguments) => block_on(up::run(arguments)),
+            Command::Lint(arguments) => checkout::lint::run(&arguments),
+            Command::Render(arguments) => checkout::render::run(&arguments),
+            Command::Lock(arguments) => checkout::lock::run(&arguments),
+            Command::Plan(arguments) => block_on(checkout::plan::run(arguments)),
+            Command::Simulate(arguments) => checkout::simulate::run(&arguments),
+            Command::Status(arguments) => block_on(fleet::status::run(client()?, arguments)),
+            Command::Get(resource) => block_on(fleet::get::run(client()?, resource)),
+            Command::Diff(arguments) => block_on(fleet::diff::run(client()?, arguments)),
+            Command::Explain(arguments) => block_on(fleet::explain::run(client()?, arguments)),
+            Command::Suspend(arguments) => block_on(fleet::suspend::suspend(client()?, arguments)),
+            Command::Resume(arguments) => block_on(fleet::suspend::resume(client()?, arguments)),
+            Command::Cluster(command) => block_on(cluster::run(client()?, command)),
+            Command::Source(command) => block_on(source::run(client()?, command)),
+            Command::Rollout(command) => block_on(rollout::run(client()?, command)),
+            Command::Rollback(arguments) => block_on(rollout::actions::rollback(client()?, arguments)),
+            Command::History(arguments) => block_on(rollout::history::run(client()?, arguments)),
+            Command::Hub(command) => block_on(hub::run(command, context)),
         }
     }
 }

@@ -5,14 +5,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use proto_model::limits;
-use proto_wire::LEADERLESS;
 use proto_wire::control::control_client::ControlClient;
 use proto_wire::control::execute_request::Command;
 use proto_wire::control::get_request::What;
 use proto_wire::control::{
-    BackupPart, BackupRequest, DiffRequest, DiffResponse, ExecuteRequest, ExecuteResponse, ExplainRequest,
+    BackupPart, BackupRequest, Cluster, DiffRequest, DiffResponse, ExecuteRequest, ExecuteResponse, ExplainRequest,
     ExplainResponse, GetRequest, GetResponse, StatusRequest, StatusResponse,
 };
+use proto_wire::{LEADERLESS, SERVER_NAME};
+use tokio_stream::{Stream, StreamExt};
 use tonic::codec::Streaming;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Response};
@@ -21,14 +22,12 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::output;
 
-/// The name in every hub's certificate, independent of its addresses.
-const SERVER_NAME: &str = "drover-hub";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to keep retrying the addresses before a command fails.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between two passes over the addresses.
-const ROUND_PAUSE: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// HTTP/2 keep-alive interval and timeout, which detect a dead watch.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
@@ -49,33 +48,42 @@ impl Client {
     /// Returns the fleet status, sorted by name. An empty filter matches everything.
     pub async fn status(&mut self, clusters: &[String], bundles: &[String]) -> Result<StatusResponse, Error> {
         let (clusters, bundles) = (clusters.to_vec(), bundles.to_vec());
-        let answer = self
+        let response = self
             .call(|mut client, min_applied_index| {
                 let request = StatusRequest { min_applied_index, clusters: clusters.clone(), bundles: bundles.clone() };
                 async move { client.status(request).await }
             })
             .await?;
-        self.seen_index = self.seen_index.max(answer.applied_index);
-        Ok(answer)
+        self.seen_index = self.seen_index.max(response.applied_index);
+        Ok(sort_status(response))
     }
 
     /// Like [`Self::status`], but yields a new status after every change.
-    pub async fn watch(&mut self, clusters: &[String], bundles: &[String]) -> Result<Streaming<StatusResponse>, Error> {
+    pub async fn watch(
+        &mut self,
+        clusters: &[String],
+        bundles: &[String],
+    ) -> Result<impl Stream<Item = tonic::Result<StatusResponse>> + use<>, Error> {
         let (clusters, bundles) = (clusters.to_vec(), bundles.to_vec());
         self.call(|mut client, min_applied_index| {
             let request = StatusRequest { min_applied_index, clusters: clusters.clone(), bundles: bundles.clone() };
             async move { client.watch(request).await }
         })
         .await
+        .map(|stream| stream.map(|update| update.map(sort_status)))
     }
 
     /// Explains one bundle of a cluster, or all of them if `bundle` is empty.
     pub async fn explain(&mut self, cluster: &str, bundle: &str) -> Result<ExplainResponse, Error> {
-        self.call(|mut client, min_applied_index| {
-            let request = ExplainRequest { cluster: cluster.to_owned(), bundle: bundle.to_owned(), min_applied_index };
-            async move { client.explain(request).await }
-        })
-        .await
+        let mut response = self
+            .call(|mut client, min_applied_index| {
+                let request =
+                    ExplainRequest { cluster: cluster.to_owned(), bundle: bundle.to_owned(), min_applied_index };
+                async move { client.explain(request).await }
+            })
+            .await?;
+        sort_clusters(response.cluster.as_mut_slice());
+        Ok(response)
     }
 
     pub async fn diff(&mut self, cluster: &str, bundle: &str) -> Result<DiffResponse, Error> {
@@ -87,18 +95,23 @@ impl Client {
     }
 
     /// Lists one kind of resource. Clusters, bundles and sources are sorted by name.
-    pub async fn get(&mut self, what: What) -> Result<GetResponse, Error> {
-        self.call(|mut client, min_applied_index| {
-            let request = GetRequest { what: Some(what.clone()), min_applied_index };
-            async move { client.get(request).await }
-        })
-        .await
+    pub async fn get(&mut self, resource: What) -> Result<GetResponse, Error> {
+        let mut response = self
+            .call(|mut client, min_applied_index| {
+                let request = GetRequest { what: Some(resource.clone()), min_applied_index };
+                async move { client.get(request).await }
+            })
+            .await?;
+        sort_clusters(&mut response.clusters);
+        response.bundles.sort_by(|a, b| a.bundle.cmp(&b.bundle));
+        response.sources.sort_by(|a, b| a.source.cmp(&b.source));
+        Ok(response)
     }
 
     /// Executes a command. Retries reuse the request id, so the command takes effect at most once.
     pub async fn execute(&mut self, command: Command, reason: &str) -> Result<ExecuteResponse, Error> {
         let request_id = request_id();
-        let answer = self
+        let response = self
             .call(|mut client, _| {
                 let request = ExecuteRequest {
                     request_id: request_id.clone(),
@@ -108,8 +121,8 @@ impl Client {
                 async move { client.execute(request).await }
             })
             .await?;
-        self.seen_index = self.seen_index.max(answer.applied_index);
-        Ok(answer)
+        self.seen_index = self.seen_index.max(response.applied_index);
+        Ok(response)
     }
 
     /// Streams a backup archive.
@@ -140,30 +153,30 @@ impl Client {
                         continue;
                     }
                 };
-                match within(ANSWER_TIMEOUT, ask(client, self.seen_index)).await {
-                    Ok(answer) if answer.metadata().contains_key(LEADERLESS) => {
+                match with_timeout(RESPONSE_TIMEOUT, request(client, self.seen_index)).await {
+                    Ok(response) if response.metadata().contains_key(LEADERLESS) => {
                         self.connection = None;
-                        stale.get_or_insert((address, answer));
+                        stale.get_or_insert((address, response));
                     }
-                    Ok(answer) => return Ok(answer.into_inner()),
+                    Ok(response) => return Ok(response.into_inner()),
                     Err(status) if can_retry(&status) => {
                         self.connection = None;
-                        reasons.push(format!("{address}: {}", chain(&status)));
+                        reasons.push(format!("{address}: {}", error_chain(&status)));
                     }
-                    Err(status) => return Err(Error::of_answer(&status)),
+                    Err(status) => return Err(Error::from_status(&status)),
                 }
             }
-            if let Some((address, answer)) = stale {
-                output::tell(&format!(
+            if let Some((address, response)) = stale {
+                output::write_stderr(&format!(
                     "warning: hub replica {address} has no leader, so this output may be out of date"
                 ));
-                return Ok(answer.into_inner());
+                return Ok(response.into_inner());
             }
-            if started.elapsed() >= PATIENCE {
+            if started.elapsed() >= RETRY_TIMEOUT {
                 let context = self.context.path.display().to_string();
                 return Err(Error::Unreachable { reasons: reasons.join("; "), context });
             }
-            tokio::time::sleep(ROUND_PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
@@ -180,12 +193,12 @@ impl Client {
         {
             return Ok(client.clone());
         }
-        let endpoint = self.endpoint(address).map_err(|error| chain(&error))?;
+        let endpoint = self.endpoint(address).map_err(|error| error_chain(&error))?;
         // The endpoint's own timeout covers only TCP. A frozen host can accept the connection and never finish TLS.
         let channel = tokio::time::timeout(CONNECT_TIMEOUT, endpoint.connect()).await;
         let channel = channel
             .map_err(|_| format!("connection or TLS handshake timed out after {} s", CONNECT_TIMEOUT.as_secs()))?;
-        let client = ControlClient::new(channel.map_err(|error| chain(&error))?)
+        let client = ControlClient::new(channel.map_err(|error| error_chain(&error))?)
             .max_decoding_message_size(limits::CONTROL_ANSWER_BYTES_MAX);
         self.connection = Some((address.to_owned(), client.clone()));
         Ok(client)
@@ -204,12 +217,26 @@ impl Client {
     }
 }
 
-async fn within<T>(
+fn sort_status(mut status: StatusResponse) -> StatusResponse {
+    status.sources.sort_by(|a, b| a.source.cmp(&b.source));
+    sort_clusters(&mut status.clusters);
+    status
+}
+
+/// Sorts clusters, and the bundles in each, by name.
+fn sort_clusters(clusters: &mut [Cluster]) {
+    clusters.sort_by(|a, b| a.cluster.cmp(&b.cluster));
+    for cluster in clusters {
+        cluster.bundles.sort_by(|a, b| a.bundle.cmp(&b.bundle));
+    }
+}
+
+async fn with_timeout<T>(
     limit: Duration,
-    answer: impl Future<Output = Result<T, tonic::Status>>,
+    response: impl Future<Output = Result<T, tonic::Status>>,
 ) -> Result<T, tonic::Status> {
     let timed_out = |_| Err(tonic::Status::deadline_exceeded(format!("no response within {} s", limit.as_secs())));
-    tokio::time::timeout(limit, answer).await.unwrap_or_else(timed_out)
+    tokio::time::timeout(limit, response).await.unwrap_or_else(timed_out)
 }
 
 /// Whether a retry may succeed. A rejected client certificate also appears as a broken connection, so it is retried and
@@ -220,7 +247,7 @@ fn can_retry(status: &tonic::Status) -> bool {
 }
 
 /// Formats an error and its causes without duplicates. tonic's own message is only "transport error".
-fn chain(error: &(dyn std::error::Error + 'static)) -> String {
+fn error_chain(error: &(dyn std::error::Error + 'static)) -> String {
     let mut messages: Vec<String> = Vec::new();
     let mut next: Option<&(dyn std::error::Error + 'static)> = Some(error);
     while let Some(error) = next {
@@ -234,7 +261,7 @@ fn chain(error: &(dyn std::error::Error + 'static)) -> String {
         }
         next = error.source();
     }
-    if messages.is_empty() { "the connection broke".to_owned() } else { messages.join(": ") }
+    if messages.is_empty() { "connection lost".to_owned() } else { messages.join(": ") }
 }
 
 /// 128 random bits, so that no two commands share an id.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// The only supported version of the file format.
 const VERSION: u32 = 1;
 /// The environment variable that selects the file.
-pub const VARIABLE: &str = "DROVER_CONTEXT";
+pub const ENV_VAR: &str = "DROVER_CONTEXT";
 
 /// Connection settings for one hub. Does not implement `Debug`, because it contains a private key.
 #[derive(Clone, Deserialize, Serialize)]
@@ -42,8 +42,8 @@ impl Context {
         let text = match fs::read_to_string(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => bail!(
-                "context file {} does not exist\nselect one with --context FILE or ${VARIABLE}, create a hub \
-                     with `drover hub init`, or start a local fleet with `drover up`",
+                "context file {} does not exist\nselect one with --context FILE or ${ENV_VAR}, create a hub \
+                 with `drover hub init`, or start a local fleet with `drover up`",
                 path.display()
             ),
             Err(error) => {
@@ -65,7 +65,7 @@ impl Context {
         if context.version != VERSION {
             bail!(
                 "{} has version {}, but this drover supports only context version {VERSION}\nuse the drover \
-                     version that matches the hub",
+                 version that matches the hub",
                 path.display(),
                 context.version
             );
@@ -77,7 +77,7 @@ impl Context {
     }
 
     /// Saves new addresses and returns whether they changed. The file stays readable only by its owner.
-    pub fn move_to(&mut self, addresses: Vec<String>) -> Result<bool> {
+    pub fn set_addresses(&mut self, addresses: Vec<String>) -> Result<bool> {
         if self.addresses == addresses {
             return Ok(false);
         }
@@ -102,7 +102,7 @@ pub fn default_path() -> Result<PathBuf> {
     let folder = folder.with_context(|| {
         format!(
             "cannot locate the context file: neither $HOME nor $XDG_CONFIG_HOME is set\nselect one with \
-             --context FILE or ${VARIABLE}"
+             --context FILE or ${ENV_VAR}"
         )
     })?;
     Ok(folder.join("drover").join("context.json"))
@@ -141,8 +141,8 @@ mod tests {
         let path = folder.path().join("context.json");
         fs::write(&path, GOOD).unwrap();
         let mut context = Context::load(Some(&path)).unwrap();
-        assert!(context.move_to(vec!["127.0.0.1:1".into()]).unwrap());
-        assert!(!context.move_to(vec!["127.0.0.1:1".into()]).unwrap());
+        assert!(context.set_addresses(vec!["127.0.0.1:1".into()]).unwrap());
+        assert!(!context.set_addresses(vec!["127.0.0.1:1".into()]).unwrap());
         assert_eq!(Context::load(Some(&path)).unwrap().addresses, ["127.0.0.1:1"]);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     }

@@ -9,7 +9,7 @@ pub enum Error {
     /// None of the addresses in the context responded.
     #[error(
         "cannot reach the hub: {reasons}\ncheck that drover-hub is running and that {context} is its context \
-             file, or select another with --context"
+         file, or select another with --context"
     )]
     Unreachable {
         /// The error for each address.
@@ -27,14 +27,13 @@ pub enum Error {
     Refused(String),
     /// The spoke did not answer a live diff request.
     #[error("{0}")]
-    Unanswered(String),
-    
+    SpokeUnavailable(String),
 }
 
 impl Error {
     /// Converts a gRPC status that is not worth retrying.
     #[must_use]
-    pub fn of_answer(status: &tonic::Status) -> Self {
+    pub fn from_status(status: &tonic::Status) -> Self {
         let message = status.message().to_owned();
         match status.code() {
             Code::PermissionDenied | Code::Unauthenticated => Self::Forbidden(message),
@@ -53,11 +52,11 @@ impl Error {
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
-            Self::Refused(_)  => 1,
+            Self::Refused(_) => 1,
             Self::Unreachable { .. } => 3,
             Self::Forbidden(_) => 4,
             Self::NotFound(_) => 5,
-            Self::Unanswered(_) => 8,
+            Self::SpokeUnavailable(_) => 8,
         })
     }
 }

@@ -17,7 +17,6 @@ pub mod programs;
 pub mod rollout;
 pub mod source;
 pub mod up;
-pub mod view;
 
 use std::process::ExitCode;
 
@@ -36,7 +35,7 @@ pub fn main() -> ExitCode {
         Ok(code) => code,
         Err(error) if is_closed_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
-            output::tell(&format!("drover: {error:#}"));
+            output::write_stderr(&format!("drover: {error:#}"));
             error::exit_code(&error)
         }
     }

@@ -27,7 +27,7 @@ impl Program {
         if !path.is_file() {
             bail!(
                 "cannot find {name} next to {}\ninstall it in the same directory; in a source checkout, run \
-                     `make build`",
+                 `make build`",
                 current.display(),
                 name = self.name()
             );
@@ -35,12 +35,3 @@ impl Program {
         Ok(path)
     }
 }
-
-/// The full name of a bundle: a name without source is of the root source.
-#[must_use]
-pub fn full_bundle(name: &str) -> String {
-    if name.contains('/') { name.to_owned() } else { format!("{ROOT_SOURCE}/{name}") }
-}
-
-/// What the hub was started with.
-const ROOT_SOURCE: &str = "main";

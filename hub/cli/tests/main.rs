@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod checkout;
-mod commands;
+
 mod common;
 mod golden;
 mod rollouts;

@@ -1,32 +1,33 @@
-//! Large things on a stream of small messages: cut into chunks that share one allocation, and put
-//! together again within a limit.
+//! Splits large payloads into chunks that share one allocation, and reassembles them within a size limit.
+//!
+//! No message on a sync stream may exceed 4 KiB, because a stream keeps a buffer as large as the largest message ever
+//! sent on it.
 
 use bytes::{Bytes, BytesMut};
 use proto_model::limits;
 
 use crate::sync::Chunk;
 
-/// One thing to send, encoded once. Clones are cheap and share the bytes, so that many streams can
-/// send the same thing.
+/// An encoded payload. Clones share the bytes, so many streams can send the same payload cheaply.
 #[derive(Clone, Debug)]
 pub struct Encoded<M>(Form<M>);
 
 #[derive(Clone, Debug)]
 enum Form<M> {
-    One(M),
+    Single(M),
     Blob { wrap: fn(Chunk) -> M, bytes: Bytes },
 }
 
 impl<M> Encoded<M> {
-    pub(crate) fn one(message: M) -> Self {
-        Self(Form::One(message))
+    pub(crate) fn single(message: M) -> Self {
+        Self(Form::Single(message))
     }
 
     pub(crate) fn blob(wrap: fn(Chunk) -> M, bytes: Bytes) -> Self {
         Self(Form::Blob { wrap, bytes })
     }
 
-    /// The messages, in the order in which they must go, each made when it is asked for.
+    /// Yields the messages lazily, in sending order.
     #[must_use]
     pub fn messages(&self) -> Messages<M>
     where
@@ -35,11 +36,11 @@ impl<M> Encoded<M> {
         Messages(Some(self.0.clone()))
     }
 
-    /// Bytes of the blob, without the few that each chunk adds; 0 for what needs no chunks.
+    /// The size of the blob without chunk overhead; 0 for a payload that is a single message.
     #[must_use]
     pub fn blob_bytes(&self) -> usize {
         match &self.0 {
-            Form::One(_) => 0,
+            Form::Single(_) => 0,
             Form::Blob { bytes, .. } => bytes.len(),
         }
     }
@@ -54,7 +55,7 @@ impl<M> Iterator for Messages<M> {
 
     fn next(&mut self) -> Option<M> {
         match self.0.take()? {
-            Form::One(message) => Some(message),
+            Form::Single(message) => Some(message),
             Form::Blob { wrap, mut bytes } => {
                 let data = bytes.split_to(bytes.len().min(limits::SYNC_CHUNK_BYTES_MAX));
                 let last = bytes.is_empty();
@@ -67,51 +68,44 @@ impl<M> Iterator for Messages<M> {
     }
 }
 
-/// Why chunks do not make a thing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChunkError {
-    /// Something else came before the last chunk.
-    #[error("something else came between the chunks of one thing")]
+    #[error("another message arrived before the last chunk of a blob")]
     Interleaved,
-    /// More than the limit.
-    #[error("chunks add up to more than {0} bytes")]
+    #[error("chunked message exceeds the limit of {0} bytes")]
     TooLarge(usize),
-    /// A chunk that brings nothing and promises more could go on for ever.
-    #[error("an empty chunk that is not the last")]
+    /// Rejected because a peer could send such chunks forever without reaching the size limit.
+    #[error("received an empty chunk that is not the last of its blob")]
     Empty,
 }
 
-/// Puts chunks together. `K` says what is being put together; a stream has one assembler for each
-/// direction.
+/// Reassembles blobs from chunks. `K` is the kind of blob. Each direction of a stream has its own assembler.
 #[derive(Debug)]
 pub struct Assembler<K> {
-    under_way: Option<(K, BytesMut)>,
+    incomplete: Option<(K, BytesMut)>,
 }
 
 impl<K> Default for Assembler<K> {
     fn default() -> Self {
-        Self { under_way: None }
+        Self { incomplete: None }
     }
 }
 
 impl<K: Copy + PartialEq> Assembler<K> {
-    /// Takes the next chunk; gives the whole thing with its last one.
-    ///
-    /// # Errors
-    /// Another thing is under way, or it grows beyond `bytes_max`. What was under way is dropped.
+    /// Adds a chunk, and returns the blob once its last chunk has arrived. An error discards the partial blob.
     pub fn push(&mut self, kind: K, chunk: Chunk, bytes_max: usize) -> Result<Option<Bytes>, ChunkError> {
-        let begun = self.under_way.take();
-        if begun.as_ref().is_some_and(|(begun, _)| *begun != kind) {
+        let partial = self.incomplete.take();
+        if partial.as_ref().is_some_and(|(partial, _)| *partial != kind) {
             return Err(ChunkError::Interleaved);
         }
-        let length = begun.as_ref().map_or(0, |(_, bytes)| bytes.len());
+        let length = partial.as_ref().map_or(0, |(_, bytes)| bytes.len());
         if chunk.data.len() > bytes_max.saturating_sub(length) {
             return Err(ChunkError::TooLarge(bytes_max));
         }
         if chunk.data.is_empty() && !chunk.last {
             return Err(ChunkError::Empty);
         }
-        let mut bytes = match begun {
+        let mut bytes = match partial {
             None if chunk.last => return Ok(Some(chunk.data)),
             None => BytesMut::new(),
             Some((_, bytes)) => bytes,
@@ -120,16 +114,13 @@ impl<K: Copy + PartialEq> Assembler<K> {
         if chunk.last {
             return Ok(Some(bytes.freeze()));
         }
-        self.under_way = Some((kind, bytes));
+        self.incomplete = Some((kind, bytes));
         Ok(None)
     }
 
-    /// Checks that nothing is half received, before something that is no chunk is taken.
-    ///
-    /// # Errors
-    /// Something is. It is dropped.
+    /// Call this before handling a message that is not a chunk. Fails, and discards the blob, if one is incomplete.
     pub fn expect_idle(&mut self) -> Result<(), ChunkError> {
-        if self.under_way.take().is_some() { Err(ChunkError::Interleaved) } else { Ok(()) }
+        if self.incomplete.take().is_some() { Err(ChunkError::Interleaved) } else { Ok(()) }
     }
 }
 
@@ -155,14 +146,14 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_thing_is_one_empty_chunk() {
+    fn empty_blob_is_one_empty_chunk() {
         let chunks: Vec<Chunk> = Encoded::blob(|chunk| chunk, Bytes::new()).messages().collect();
         assert_eq!(chunks, [chunk(b"", true)]);
         assert_eq!(Assembler::default().push(1, chunk(b"", true), 9), Ok(Some(Bytes::new())));
     }
 
     #[test]
-    fn things_are_put_together_within_the_limit() {
+    fn reassembles_chunks_within_the_limit() {
         let mut assembler = Assembler::default();
         assert_eq!(assembler.push(1, chunk(b"ab", false), 4), Ok(None));
         assert_eq!(assembler.push(1, chunk(b"cd", true), 4), Ok(Some(Bytes::from_static(b"abcd"))));
@@ -172,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn interleaving_is_refused_and_forgotten() {
+    fn rejects_interleaving_and_discards_partial_blob() {
         let mut assembler = Assembler::default();
         assert_eq!(assembler.push(1, chunk(b"ab", false), 9), Ok(None));
         assert_eq!(assembler.push(2, chunk(b"x", true), 9), Err(ChunkError::Interleaved));

@@ -1,9 +1,8 @@
-//! What travels between hub, spokes and operators: generated messages and services, their
-//! conversion to and from the domain's words, and the cutting of large things into small messages.
+//! The gRPC protocols between hub, spokes and operators: generated code, conversions to and from `proto_model`, and
+//! chunking of large payloads.
 //!
-//! Domain words are not wire words: everything outside this crate speaks `proto_model`. A message
-//! that does not say everything, or says something that this version does not know, is an error
-//! that names the field, never a guess.
+//! Code outside this crate uses `proto_model` types for the sync protocol, never its protobuf messages. An incomplete
+//! or unrecognized message is an error that names the field.
 
 pub mod chunk;
 pub mod compress;
@@ -14,14 +13,13 @@ pub mod to_spoke;
 pub use chunk::{Encoded, Messages};
 pub use convert::WireError;
 
-/// The version of the sync protocol that this build speaks, as `Hello` names it.
+/// The version of the sync protocol, sent in `Hello`.
 pub const PROTOCOL: u32 = 1;
 
-/// The name that every hub's certificate carries, whatever its addresses: spokes and operators ask
-/// for this one, so that an address may change.
+/// The name in every hub's certificate. Clients verify this name instead of the address, so addresses can change.
 pub const SERVER_NAME: &str = "drover-hub";
 
-/// Metadata of an answer to an operator: the replica hears no leader, so that what it shows may be old.
+/// Response metadata key: the replica has no leader, so the response may be stale.
 pub const LEADERLESS: &str = "drover-leaderless";
 
 /// The descriptors of every service, for gRPC reflection.
@@ -47,22 +45,22 @@ macro_rules! generated {
 }
 
 generated!(
-    /// Messages and service of the stream between a spoke and the hub.
+    /// The stream between a spoke and the hub.
     sync,
     "drover.sync.v1"
 );
 generated!(
-    /// Messages and service by which a spoke joins.
+    /// Spoke enrollment.
     enroll,
     "drover.enroll.v1"
 );
 generated!(
-    /// Messages and service for operators.
+    /// The operator API.
     control,
     "drover.control.v1"
 );
 generated!(
-    /// Messages and services of the replicas of a hub among themselves.
+    /// The internal API between hub replicas.
     peer,
     "drover.peer.v1"
 );

@@ -1,4 +1,4 @@
-//! What a spoke says to its hub, as messages and back.
+//! Encodes and decodes the messages that a spoke sends to the hub.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -7,24 +7,21 @@ use proto_model::live_diff::Answer;
 use proto_model::{Digest, Report, limits, report};
 
 use crate::chunk::{Assembler, Encoded};
-use crate::convert::{WireError, at_most, decode_whole, digest, digest_bytes, read_holding, write_holding};
+use crate::convert::{WireError, at_most, decode_strict, digest, digest_bytes, read_holding, write_holding};
 use crate::sync as msg;
 use crate::sync::spoke_message::Kind;
 
-/// Encodes one thing; its messages are made when they are asked for.
-///
-/// # Errors
-/// It is larger than the hub takes.
-pub fn encode_shared(word: &ToHub) -> Result<Encoded<msg::SpokeMessage>, WireError> {
-    let (blob, bytes): (Blob, Bytes) = match word {
-        ToHub::Hello(hello) => return one("hello", Kind::Hello(hello.into())),
+/// Encodes a payload that is split into messages lazily. Fails if it exceeds the hub's size limit.
+pub fn encode_shared(payload: &ToHub) -> Result<Encoded<msg::SpokeMessage>, WireError> {
+    let (blob, bytes): (Blob, Bytes) = match payload {
+        ToHub::Hello(hello) => return single("hello", Kind::Hello(hello.into())),
         ToHub::Ack { generation, root } => {
             let ack = msg::Ack { generation: *generation, root: digest_bytes(root) };
-            return one("ack", Kind::Ack(ack));
+            return single("ack", Kind::Ack(ack));
         }
         ToHub::Nack { generation, message } => {
             let nack = msg::Nack { generation: *generation, message: report::cut(message) };
-            return one("nack", Kind::Nack(nack));
+            return single("nack", Kind::Nack(nack));
         }
         ToHub::Holding(holding) => (Blob::Holding, write_holding(holding).encode_to_vec().into()),
         ToHub::Recount(recount) => (Blob::Recount, msg::Recount::from(recount).encode_to_vec().into()),
@@ -43,25 +40,19 @@ pub fn encode_shared(word: &ToHub) -> Result<Encoded<msg::SpokeMessage>, WireErr
     Ok(Encoded::blob(blob.wrap(), bytes))
 }
 
-/// Encodes one thing into messages of at most `limits::SYNC_MESSAGE_BYTES_MAX`.
-///
-/// # Errors
-/// It is larger than the hub takes.
-pub fn encode(word: &ToHub) -> Result<Vec<msg::SpokeMessage>, WireError> {
-    Ok(encode_shared(word)?.messages().collect())
+/// Encodes a payload as messages of at most `limits::SYNC_MESSAGE_BYTES_MAX` each.
+pub fn encode(payload: &ToHub) -> Result<Vec<msg::SpokeMessage>, WireError> {
+    Ok(encode_shared(payload)?.messages().collect())
 }
 
-/// The hub's side: puts messages together. One for each stream.
+/// Decodes the messages of one spoke's stream, on the hub.
 #[derive(Debug, Default)]
 pub struct Reader {
     assembler: Assembler<Blob>,
 }
 
 impl Reader {
-    /// Takes the next message; gives what is complete with it.
-    ///
-    /// # Errors
-    /// The message is not understood; the stream is of no more use.
+    /// Returns a payload once its last message has arrived. After an error, the stream must be closed.
     pub fn accept(&mut self, message: msg::SpokeMessage) -> Result<Option<ToHub>, WireError> {
         let kind = message.kind.ok_or(WireError::UnknownField("spoke message"))?;
         let (blob, chunk) = match kind {
@@ -76,8 +67,8 @@ impl Reader {
                 return read_single(single).map(Some);
             }
         };
-        let whole = self.assembler.push(blob, chunk, blob.bytes_max())?;
-        whole.map(|bytes| read_blob(blob, bytes)).transpose()
+        let complete = self.assembler.push(blob, chunk, blob.bytes_max())?;
+        complete.map(|bytes| read_blob(blob, bytes)).transpose()
     }
 }
 
@@ -114,7 +105,7 @@ impl Blob {
         }
     }
 
-    // What one spoke may make the hub hold is far less than what the hub may send.
+    // These limits are far lower than those for the other direction, to bound the hub's memory per spoke.
     fn bytes_max(self) -> usize {
         match self {
             Self::Holding => limits::SYNC_HOLDING_BYTES_MAX,
@@ -127,10 +118,10 @@ impl Blob {
     }
 }
 
-fn one(field: &'static str, kind: Kind) -> Result<Encoded<msg::SpokeMessage>, WireError> {
+fn single(field: &'static str, kind: Kind) -> Result<Encoded<msg::SpokeMessage>, WireError> {
     let message = msg::SpokeMessage { kind: Some(kind) };
     at_most(field, message.encoded_len(), limits::SYNC_MESSAGE_BYTES_MAX)?;
-    Ok(Encoded::one(message))
+    Ok(Encoded::single(message))
 }
 
 fn read_single(kind: Kind) -> Result<ToHub, WireError> {
@@ -150,17 +141,17 @@ fn read_single(kind: Kind) -> Result<ToHub, WireError> {
 fn read_blob(blob: Blob, bytes: Bytes) -> Result<ToHub, WireError> {
     let name = blob.name();
     Ok(match blob {
-        Blob::Holding => ToHub::Holding(read_holding(decode_whole(name, bytes)?)?),
-        Blob::Recount => ToHub::Recount(Recount::try_from(decode_whole::<msg::Recount>(name, bytes)?)?),
+        Blob::Holding => ToHub::Holding(read_holding(decode_strict(name, bytes)?)?),
+        Blob::Recount => ToHub::Recount(Recount::try_from(decode_strict::<msg::Recount>(name, bytes)?)?),
         Blob::Need => {
-            let need: msg::Need = decode_whole(name, bytes)?;
+            let need: msg::Need = decode_strict(name, bytes)?;
             ToHub::Need {
                 variants: read_digests("need.variants", &need.variants)?,
                 bodies: read_digests("need.bodies", &need.bodies)?,
             }
         }
-        Blob::Report => ToHub::Report(Report::try_from(decode_whole::<msg::Report>(name, bytes)?)?),
-        Blob::Answer => ToHub::Answer(Answer::try_from(decode_whole::<msg::Answer>(name, bytes)?)?),
+        Blob::Report => ToHub::Report(Report::try_from(decode_strict::<msg::Report>(name, bytes)?)?),
+        Blob::Answer => ToHub::Answer(Answer::try_from(decode_strict::<msg::Answer>(name, bytes)?)?),
         Blob::Renew if bytes.is_empty() => return Err(WireError::Missing(name)),
         Blob::Renew => ToHub::Renew(bytes.into()),
     })

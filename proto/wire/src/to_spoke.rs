@@ -1,4 +1,4 @@
-//! What the hub says to a spoke, as messages and back.
+//! Encodes and decodes the messages that the hub sends to a spoke.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -7,20 +7,17 @@ use proto_model::limits;
 use proto_model::name::check_full_bundle;
 
 use crate::chunk::{Assembler, Encoded};
-use crate::convert::{WireError, at_most, decode_whole, read_suspensions, required, write_suspensions};
+use crate::convert::{WireError, at_most, decode_strict, read_suspensions, required, write_suspensions};
 use crate::sync as msg;
 use crate::sync::hub_message::Kind;
 
-/// Encodes once what may then go to many spokes: clones share the bytes.
-///
-/// # Errors
-/// It is larger than the receiver takes.
-pub fn encode_shared(word: &ToSpoke) -> Result<Encoded<msg::HubMessage>, WireError> {
-    let (blob, what) = match word {
+/// Encodes a payload once for many spokes; clones share the bytes. Fails if it exceeds the spoke's size limit.
+pub fn encode_shared(payload: &ToSpoke) -> Result<Encoded<msg::HubMessage>, WireError> {
+    let (bytes, blob) = match payload {
         ToSpoke::Welcome { session_token, want_holding, want_reports, want_recount, addresses } => {
             at_most("welcome.session_token", session_token.len(), limits::SESSION_TOKEN_BYTES_MAX)?;
             at_most("welcome.addresses", addresses.iter().map(String::len).sum(), limits::HUB_ADDRESSES_BYTES_MAX)?;
-            return Ok(one(Kind::Welcome(msg::Welcome {
+            return Ok(single(Kind::Welcome(msg::Welcome {
                 session_token: Bytes::copy_from_slice(session_token),
                 want_holding: *want_holding,
                 want_reports: *want_reports,
@@ -28,71 +25,61 @@ pub fn encode_shared(word: &ToSpoke) -> Result<Encoded<msg::HubMessage>, WireErr
                 addresses: addresses.clone(),
             })));
         }
-        ToSpoke::Refused(refusal) => return Ok(one(Kind::Refused((*refusal).into()))),
-        ToSpoke::Ask { id, bundle } => return Ok(one(Kind::Ask(msg::Ask { id: *id, bundle: bundle.clone() }))),
+        ToSpoke::Refused(refusal) => return Ok(single(Kind::Refused((*refusal).into()))),
+        ToSpoke::Ask { id, bundle } => return Ok(single(Kind::Ask(msg::Ask { id: *id, bundle: bundle.clone() }))),
         ToSpoke::Delta(delta) => (msg::Delta::from(delta).encode_to_vec().into(), Blob::Delta),
         ToSpoke::Variant(part) => (msg::VariantPart::from(part).encode_to_vec().into(), Blob::Variant),
         ToSpoke::Body(part) => (msg::BodyPart::from(part).encode_to_vec().into(), Blob::Body),
         ToSpoke::Certificate(pem) => (Bytes::copy_from_slice(pem), Blob::Certificate),
-        ToSpoke::Suspensions(all) => (write_suspensions(all).encode_to_vec().into(), Blob::Suspensions),
+        ToSpoke::Suspensions(suspensions) => (write_suspensions(suspensions).encode_to_vec().into(), Blob::Suspensions),
     };
-    at_most(what.name(), blob.len(), what.bytes_max())?;
-    Ok(Encoded::blob(what.wrap(), blob))
+    at_most(blob.name(), bytes.len(), blob.bytes_max())?;
+    Ok(Encoded::blob(blob.wrap(), bytes))
 }
 
-/// Encodes one thing into messages of at most `limits::SYNC_MESSAGE_BYTES_MAX`.
-///
-/// # Errors
-/// It is larger than the receiver takes.
-pub fn encode(word: &ToSpoke) -> Result<Vec<msg::HubMessage>, WireError> {
-    Ok(encode_shared(word)?.messages().collect())
+/// Encodes a payload as messages of at most `limits::SYNC_MESSAGE_BYTES_MAX` each.
+pub fn encode(payload: &ToSpoke) -> Result<Vec<msg::HubMessage>, WireError> {
+    Ok(encode_shared(payload)?.messages().collect())
 }
 
-/// Asks a spoke to attach to another replica: one of `addresses`, or any other that it knows where
-/// there is none.
-///
-/// # Errors
-/// The addresses do not fit into one message.
+/// Encodes a request to reconnect to one of `addresses`, or to any other known replica if the list is empty.
 pub fn encode_move(addresses: Vec<String>) -> Result<msg::HubMessage, WireError> {
     let message = msg::HubMessage { kind: Some(Kind::Move(msg::Move { addresses })) };
     at_most("move.addresses", message.encoded_len(), limits::SYNC_MESSAGE_BYTES_MAX)?;
     Ok(message)
 }
 
-/// What a spoke hears from its hub.
+/// A decoded message from the hub.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FromHub {
-    /// A word for the state machine.
+    /// A payload for the spoke's state machine.
     Word(ToSpoke),
-    /// Attach to another replica: one of these addresses, or any other.
+    /// Reconnect to one of these addresses, or to any other replica if the list is empty.
     Move(Vec<String>),
 }
 
-/// The spoke's side: puts messages together. One for each stream.
+/// Decodes the hub's messages on one stream, in the spoke.
 #[derive(Debug, Default)]
 pub struct Reader {
     assembler: Assembler<Blob>,
 }
 
 impl Reader {
-    /// Takes the next message; gives what is complete with it.
-    ///
-    /// # Errors
-    /// The message is not understood; the stream is of no more use.
+    /// Returns a payload once its last message has arrived. After an error, the stream must be closed.
     pub fn accept(&mut self, message: msg::HubMessage) -> Result<Option<FromHub>, WireError> {
         let kind = message.kind.ok_or(WireError::UnknownField("hub message"))?;
         let (blob, chunk) = match kind {
-            // These end a stream, so they may cut off what is under way.
-            Kind::Refused(refused) => return word(ToSpoke::Refused(refused.try_into()?)),
+            // These end the stream, so they may interrupt a blob.
+            Kind::Refused(refused) => return received(ToSpoke::Refused(refused.try_into()?)),
             Kind::Move(to) => return Ok(Some(FromHub::Move(to.addresses))),
             Kind::Ask(ask) => {
                 self.assembler.expect_idle()?;
                 check_full_bundle(&ask.bundle)?;
-                return word(ToSpoke::Ask { id: ask.id, bundle: ask.bundle });
+                return received(ToSpoke::Ask { id: ask.id, bundle: ask.bundle });
             }
             Kind::Welcome(welcome) => {
                 self.assembler.expect_idle()?;
-                return word(read_welcome(welcome)?);
+                return received(read_welcome(welcome)?);
             }
             Kind::Delta(chunk) => (Blob::Delta, chunk),
             Kind::Variant(chunk) => (Blob::Variant, chunk),
@@ -100,8 +87,8 @@ impl Reader {
             Kind::Certificate(chunk) => (Blob::Certificate, chunk),
             Kind::Suspensions(chunk) => (Blob::Suspensions, chunk),
         };
-        let whole = self.assembler.push(blob, chunk, blob.bytes_max())?;
-        whole.map(|bytes| read_blob(blob, bytes).map(FromHub::Word)).transpose()
+        let complete = self.assembler.push(blob, chunk, blob.bytes_max())?;
+        complete.map(|bytes| read_blob(blob, bytes).map(FromHub::Word)).transpose()
     }
 }
 
@@ -144,13 +131,13 @@ impl Blob {
     }
 }
 
-fn one(kind: Kind) -> Encoded<msg::HubMessage> {
-    Encoded::one(msg::HubMessage { kind: Some(kind) })
+fn single(kind: Kind) -> Encoded<msg::HubMessage> {
+    Encoded::single(msg::HubMessage { kind: Some(kind) })
 }
 
 #[allow(clippy::unnecessary_wraps, reason = "the shape that its callers return")]
-fn word(word: ToSpoke) -> Result<Option<FromHub>, WireError> {
-    Ok(Some(FromHub::Word(word)))
+fn received(payload: ToSpoke) -> Result<Option<FromHub>, WireError> {
+    Ok(Some(FromHub::Word(payload)))
 }
 
 fn read_welcome(welcome: msg::Welcome) -> Result<ToSpoke, WireError> {
@@ -169,11 +156,11 @@ fn read_welcome(welcome: msg::Welcome) -> Result<ToSpoke, WireError> {
 fn read_blob(blob: Blob, bytes: Bytes) -> Result<ToSpoke, WireError> {
     let name = blob.name();
     Ok(match blob {
-        Blob::Delta => ToSpoke::Delta(Delta::try_from(decode_whole::<msg::Delta>(name, bytes)?)?),
-        Blob::Variant => ToSpoke::Variant(VariantPart::try_from(decode_whole::<msg::VariantPart>(name, bytes)?)?),
-        Blob::Body => ToSpoke::Body(BodyPart::try_from(decode_whole::<msg::BodyPart>(name, bytes)?)?),
+        Blob::Delta => ToSpoke::Delta(Delta::try_from(decode_strict::<msg::Delta>(name, bytes)?)?),
+        Blob::Variant => ToSpoke::Variant(VariantPart::try_from(decode_strict::<msg::VariantPart>(name, bytes)?)?),
+        Blob::Body => ToSpoke::Body(BodyPart::try_from(decode_strict::<msg::BodyPart>(name, bytes)?)?),
         Blob::Certificate if bytes.is_empty() => return Err(WireError::Missing(name)),
         Blob::Certificate => ToSpoke::Certificate(bytes.into()),
-        Blob::Suspensions => ToSpoke::Suspensions(read_suspensions(decode_whole::<msg::Suspensions>(name, bytes)?)?),
+        Blob::Suspensions => ToSpoke::Suspensions(read_suspensions(decode_strict::<msg::Suspensions>(name, bytes)?)?),
     })
 }

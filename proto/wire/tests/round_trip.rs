@@ -1,5 +1,4 @@
-//! Everything that can be said arrives as it was said, in small messages; whatever else comes does
-//! no harm.
+//! Tests that every sync payload survives encoding in small messages, and that invalid input is rejected safely.
 #![allow(missing_docs, clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
@@ -77,7 +76,7 @@ fn delta() -> impl Strategy<Value = Delta> {
         bytes(limits::FENCE_MAC_BYTES_MAX),
         digest(),
         digest(),
-        btree_map(bundle().prop_filter("kept apart", |name| !name.starts_with("gone/")), entry(), 0..40),
+        btree_map(bundle().prop_filter("disjoint from forget", |name| !name.starts_with("gone/")), entry(), 0..40),
         btree_set(forget, 0..4),
     )
         .prop_map(|(fence, fence_mac, base, root, set, forget)| Delta {
@@ -108,7 +107,7 @@ fn refusal() -> impl Strategy<Value = Refusal> {
     ])
 }
 
-fn to_spoke_word() -> impl Strategy<Value = ToSpoke> {
+fn to_spoke_payload() -> impl Strategy<Value = ToSpoke> {
     prop_oneof![
         (bytes(limits::SESSION_TOKEN_BYTES_MAX), any::<bool>(), any::<bool>(), any::<bool>()).prop_map(
             |(session_token, want_holding, want_reports, want_recount)| ToSpoke::Welcome {
@@ -151,7 +150,7 @@ fn hello() -> impl Strategy<Value = Hello> {
         ".{0,16}",
         (any::<u32>(), any::<u32>(), any::<bool>(), any::<u32>()),
     )
-        .prop_map(|(fence, fence_mac, root, level, session_token, cluster_uid, rules, version, words)| Hello {
+        .prop_map(|(fence, fence_mac, root, level, session_token, cluster_uid, rules, version, features)| Hello {
             fence,
             fence_mac,
             root,
@@ -160,11 +159,11 @@ fn hello() -> impl Strategy<Value = Hello> {
             cluster_uid,
             rules,
             version,
-            asks: words.0,
-            suspends: words.1,
-            suspended: words.2,
-            recounts: words.3,
-            apply_rules: words.3 / 2,
+            asks: features.0,
+            suspends: features.1,
+            suspended: features.2,
+            recounts: features.3,
+            apply_rules: features.3 / 2,
         })
 }
 
@@ -189,11 +188,11 @@ fn report() -> impl Strategy<Value = Report> {
         (any::<u64>(), any::<u64>(), any::<u64>()),
         vec(problem(), 0..=limits::PROBLEMS_PER_REPORT_MAX),
     )
-        .prop_map(|(about, (sync, health), bits, counts, problems)| Report {
-            bundle: about.0,
-            generation: about.1,
-            variant: about.2,
-            variables: about.3,
+        .prop_map(|(key, (sync, health), bits, counts, problems)| Report {
+            bundle: key.0,
+            generation: key.1,
+            variant: key.2,
+            variables: key.3,
             sync,
             health,
             drifted: bits.0,
@@ -212,7 +211,7 @@ fn recount() -> impl Strategy<Value = Recount> {
         .prop_map(|(bundle, entry, objects, orphans)| Recount { bundle, entry, objects, orphans })
 }
 
-fn to_hub_word() -> impl Strategy<Value = ToHub> {
+fn to_hub_payload() -> impl Strategy<Value = ToHub> {
     let held = (digest(), proptest::option::of(digest())).prop_map(|(digest, variant)| HeldEntry { digest, variant });
     prop_oneof![
         hello().prop_map(ToHub::Hello),
@@ -243,12 +242,12 @@ fn diff() -> impl Strategy<Value = BundleDiff> {
     )
 }
 
-fn hear_at_spoke(messages: &[msg::HubMessage]) -> Vec<Result<to_spoke::FromHub, WireError>> {
+fn decode_at_spoke(messages: &[msg::HubMessage]) -> Vec<Result<to_spoke::FromHub, WireError>> {
     let mut reader = to_spoke::Reader::default();
     messages.iter().filter_map(|message| reader.accept(message.clone()).transpose()).collect()
 }
 
-fn hear_at_hub(messages: &[msg::SpokeMessage]) -> Vec<Result<ToHub, WireError>> {
+fn decode_at_hub(messages: &[msg::SpokeMessage]) -> Vec<Result<ToHub, WireError>> {
     let mut reader = to_hub::Reader::default();
     messages.iter().filter_map(|message| reader.accept(message.clone()).transpose()).collect()
 }
@@ -257,35 +256,35 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 192, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_the_hub_says_arrives(words in vec(to_spoke_word(), 1..4)) {
+    fn hub_payloads_round_trip(payloads in vec(to_spoke_payload(), 1..4)) {
         let mut messages = Vec::new();
-        for word in &words {
-            messages.extend(to_spoke::encode(word).unwrap());
+        for payload in &payloads {
+            messages.extend(to_spoke::encode(payload).unwrap());
         }
         for message in &messages {
             prop_assert!(message.encoded_len() <= limits::SYNC_MESSAGE_BYTES_MAX);
             let through_bytes = msg::HubMessage::decode(&message.encode_to_vec()[..]).unwrap();
             prop_assert_eq!(&through_bytes, message);
         }
-        let said: Vec<_> =
-            words.into_iter().map(|word| Ok(to_spoke::FromHub::Word(word))).collect();
-        prop_assert_eq!(hear_at_spoke(&messages), said);
+        let expected: Vec<_> =
+            payloads.into_iter().map(|payload| Ok(to_spoke::FromHub::Word(payload))).collect();
+        prop_assert_eq!(decode_at_spoke(&messages), expected);
     }
 
     #[test]
-    fn what_a_spoke_says_arrives(words in vec(to_hub_word(), 1..4)) {
+    fn spoke_payloads_round_trip(payloads in vec(to_hub_payload(), 1..4)) {
         let mut messages = Vec::new();
-        for word in &words {
-            messages.extend(to_hub::encode(word).unwrap());
+        for payload in &payloads {
+            messages.extend(to_hub::encode(payload).unwrap());
         }
         for message in &messages {
             prop_assert!(message.encoded_len() <= limits::SYNC_MESSAGE_BYTES_MAX);
         }
-        prop_assert_eq!(hear_at_hub(&messages), words.into_iter().map(Ok).collect::<Vec<_>>());
+        prop_assert_eq!(decode_at_hub(&messages), payloads.into_iter().map(Ok).collect::<Vec<_>>());
     }
 
     #[test]
-    fn hostile_bytes_do_not_panic(pieces in vec((vec(any::<u8>(), 0..200), any::<bool>(), 0..7_u8), 0..8)) {
+    fn arbitrary_bytes_do_not_panic(pieces in vec((vec(any::<u8>(), 0..200), any::<bool>(), 0..7_u8), 0..8)) {
         use msg::{hub_message, spoke_message};
         let mut spoke = to_spoke::Reader::default();
         let mut hub = to_hub::Reader::default();
@@ -314,10 +313,9 @@ proptest! {
         }
     }
 
-    // A delta that was damaged on its way is refused, or it reads as some other delta that writes
-    // back to exactly these bytes: nothing in it was left out.
+    // A corrupted delta is either rejected or decodes to a delta of the same encoded length, so no field was skipped.
     #[test]
-    fn nothing_in_a_damaged_delta_is_skipped(
+    fn corrupted_delta_never_loses_fields(
         delta in delta(), at in any::<prop::sample::Index>(), to in any::<u8>()
     ) {
         let mut blob = msg::Delta::from(&delta).encode_to_vec();
@@ -325,18 +323,18 @@ proptest! {
         blob[at] = to;
         let chunk = msg::Chunk { data: blob.clone().into(), last: true };
         let message = msg::HubMessage { kind: Some(msg::hub_message::Kind::Delta(chunk)) };
-        let heard = to_spoke::Reader::default().accept(message);
-        if let Ok(Some(to_spoke::FromHub::Word(ToSpoke::Delta(read)))) = heard {
+        let decoded = to_spoke::Reader::default().accept(message);
+        if let Ok(Some(to_spoke::FromHub::Word(ToSpoke::Delta(read)))) = decoded {
             prop_assert_eq!(msg::Delta::from(&read).encoded_len(), blob.len());
         }
     }
 
     #[test]
-    fn compressed_bytes_come_back(
-        new in vec(any::<u8>(), 0..3_000), old in vec(any::<u8>(), 0..3_000), with in any::<bool>()
+    fn compression_round_trips(
+        new in vec(any::<u8>(), 0..3_000), old in vec(any::<u8>(), 0..3_000), use_prefix in any::<bool>()
     ) {
         use proto_wire::compress::{compress, decompress};
-        let prefix = with.then_some(&old[..]);
+        let prefix = use_prefix.then_some(&old[..]);
         let packed = compress(&new, prefix).unwrap();
         prop_assert_eq!(decompress(&packed, prefix, new.len()).unwrap(), new);
         let _ = decompress(&old, prefix, 100);
@@ -371,7 +369,7 @@ fn run(delta: &mut msg::Delta) -> &mut msg::Assignment {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn error_names_the_missing_field() {
     let missing = |field| Err(WireError::Missing(field));
     assert_eq!(delta_message(|_| {}), Ok(()));
     assert_eq!(delta_message(|delta| delta.fence = None), missing("delta.fence"));
@@ -385,33 +383,33 @@ fn what_is_missing_is_named() {
 }
 
 #[test]
-fn what_is_said_twice_is_refused() {
-    let twice = |field, name: &str| Err(WireError::Twice { field, name: name.into() });
-    assert_eq!(delta_message(|delta| delta.set.push(delta.set[0].clone())), twice("delta.set", "main/web"));
-    assert_eq!(delta_message(|delta| delta.forget.push("main/web".into())), twice("delta.forget", "main/web"));
+fn rejects_duplicate_names() {
+    let duplicate = |field, name: &str| Err(WireError::Twice { field, name: name.into() });
+    assert_eq!(delta_message(|delta| delta.set.push(delta.set[0].clone())), duplicate("delta.set", "main/web"));
+    assert_eq!(delta_message(|delta| delta.forget.push("main/web".into())), duplicate("delta.forget", "main/web"));
     let again = |delta: &mut msg::Delta| {
         let variable = run(delta).variables[0].clone();
         run(delta).variables.push(variable);
     };
-    assert_eq!(delta_message(again), twice("assignment.variables", "a"));
+    assert_eq!(delta_message(again), duplicate("assignment.variables", "a"));
 }
 
 #[test]
-fn a_field_of_a_later_version_is_refused() {
+fn rejects_unknown_field_in_blob() {
     let body = msg::BodyPart { digest: vec![1; 32].into(), base: Vec::new().into(), data: vec![1].into() };
     let mut bytes = body.encode_to_vec();
-    let hear = |bytes: &[u8]| {
+    let decode = |bytes: &[u8]| {
         let chunk = msg::Chunk { data: bytes.to_vec().into(), last: true };
         let kind = Some(msg::hub_message::Kind::Body(chunk));
         to_spoke::Reader::default().accept(msg::HubMessage { kind })
     };
-    assert!(hear(&bytes).is_ok());
+    assert!(decode(&bytes).is_ok());
     bytes.extend([15 << 3, 1]);
-    assert_eq!(hear(&bytes), Err(WireError::UnknownField("body")));
+    assert_eq!(decode(&bytes), Err(WireError::UnknownField("body")));
 }
 
 #[test]
-fn words_of_a_later_version_are_refused() {
+fn rejects_unknown_enum_value_and_protocol() {
     let refused = msg::Refused { reason: 99 };
     assert_eq!(Refusal::try_from(refused), Err(WireError::Unknown { field: "refused.reason", number: 99 }));
     assert_eq!(Refusal::try_from(msg::Refused { reason: 0 }), Err(WireError::Missing("refused.reason")));
@@ -420,25 +418,25 @@ fn words_of_a_later_version_are_refused() {
 }
 
 #[test]
-fn a_spoke_cannot_make_the_hub_hold_much() {
+fn limits_blob_size_from_spoke() {
     let mut hub = to_hub::Reader::default();
     let data = vec![0; limits::SYNC_CHUNK_BYTES_MAX];
-    let mut taken = 0;
-    let refused = loop {
+    let mut accepted = 0;
+    let rejection = loop {
         let chunk = msg::Chunk { data: data.clone().into(), last: false };
         let kind = Some(msg::spoke_message::Kind::Report(chunk));
         match hub.accept(msg::SpokeMessage { kind }) {
-            Ok(None) => taken += data.len(),
-            Ok(Some(word)) => panic!("nothing was complete: {word:?}"),
+            Ok(None) => accepted += data.len(),
+            Ok(Some(payload)) => panic!("got a payload before its last chunk: {payload:?}"),
             Err(error) => break error,
         }
-        assert!(taken <= limits::SYNC_REPORT_BYTES_MAX);
+        assert!(accepted <= limits::SYNC_REPORT_BYTES_MAX);
     };
-    assert!(matches!(refused, WireError::Chunk(_)), "{refused}");
+    assert!(matches!(rejection, WireError::Chunk(_)), "{rejection}");
 }
 
 #[test]
-fn the_end_of_a_stream_may_cut_off_a_blob() {
+fn move_may_interrupt_a_blob() {
     let chunk = msg::Chunk { data: vec![1].into(), last: false };
     let kind = Some(msg::hub_message::Kind::Delta(chunk));
     let mut reader = to_spoke::Reader::default();

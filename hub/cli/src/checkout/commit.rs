@@ -9,7 +9,7 @@ use hub_render::worktree::{Offline, Role};
 
 /// The location of a directory within its Git repository.
 #[derive(Debug)]
-pub struct Place {
+pub struct RepoPath {
     /// The directory that contains `.git`.
     pub repository: PathBuf,
     /// Relative to `repository`; empty for the repository root.
@@ -17,12 +17,12 @@ pub struct Place {
 }
 
 /// Finds the Git repository that contains `folder`.
-pub fn place(folder: &Path) -> Result<Place> {
+pub fn locate(folder: &Path) -> Result<RepoPath> {
     let folder = folder.canonicalize().with_context(|| format!("cannot read {}", folder.display()))?;
     for above in folder.ancestors() {
         if above.join(".git").exists() {
             let path = folder.strip_prefix(above).unwrap_or(Path::new("")).to_string_lossy().into_owned();
-            return Ok(Place { repository: above.to_owned(), path });
+            return Ok(RepoPath { repository: above.to_owned(), path });
         }
     }
     bail!("{} is not in a Git repository; pass a directory of a Git checkout with --source", folder.display())
@@ -30,15 +30,15 @@ pub fn place(folder: &Path) -> Result<Place> {
 
 /// Resolves `reference` and loads that commit as a hub would after reading `before`. Also returns the commit id.
 pub async fn load(
-    place: &Place,
+    repo: &RepoPath,
     reference: &str,
     role: &Role,
     before: Option<&Offline>,
     renderer: &Renderer,
 ) -> Result<(String, Offline)> {
     let last = before.map(Offline::catalog);
-    let commit = hub_git::resolve(&place.repository, reference).await?;
-    let tree = hub_git::read(&place.repository, &commit, &place.path, |path, _| is_declaration(path)).await?;
+    let commit = hub_git::resolve(&repo.repository, reference).await?;
+    let tree = hub_git::read(&repo.repository, &commit, &repo.path, |path, _| is_declaration(path)).await?;
     let mut snapshot = tree.snapshot;
     loop {
         let needed = Offline::asks(&snapshot, role, last, renderer);
@@ -46,7 +46,7 @@ pub async fn load(
             return Ok((commit, Offline::after(&snapshot, role, last, renderer)));
         }
         // Oversized files stay without content; the code that needs one reports the error.
-        hub_git::fill(&place.repository, &mut snapshot, &needed).await?;
+        hub_git::fill(&repo.repository, &mut snapshot, &needed).await?;
         snapshot.asked.extend(needed);
     }
 }

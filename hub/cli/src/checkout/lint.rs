@@ -7,10 +7,9 @@ use anyhow::Result;
 use hub_core::source::catalog::Defect;
 use hub_render::worktree::Offline;
 
-use crate::checkout::{Renders, Seen, hint};
-use crate::fleet::status::defect_line;
+use crate::checkout::{RenderOptions, SourceOptions, suggest_root_flag};
 use crate::output::table::{Look, Tone};
-use crate::output::{self, Output, document};
+use crate::output::{self, Output, defect_line, document};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -18,26 +17,26 @@ pub struct Arguments {
     #[arg(default_value = ".")]
     path: PathBuf,
     #[command(flatten)]
-    seen: Seen,
+    source_options: SourceOptions,
     #[command(flatten)]
-    renders: Renders,
+    render_options: RenderOptions,
     #[command(flatten)]
     output: Output,
 }
 
 /// Prints defects and notes. Exits 1 if there is a defect.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
-    let role = arguments.seen.role()?;
-    let offline = Offline::load(&arguments.path, &role, &arguments.renders.renderer())?;
+    let role = arguments.source_options.role()?;
+    let offline = Offline::load(&arguments.path, &role, &arguments.render_options.renderer())?;
     let findings = offline.lint();
     let lint = document::Lint {
         bundles: offline.catalog().bundles.len() + offline.catalog().held.len(),
         clusters: offline.clusters().len(),
         defects: findings.iter().map(defect).collect(),
     };
-    arguments.output.show(&lint, |look| text(&lint, look))?;
-    output::tell(&format!("{}; {}", summary(&lint), role.words()));
-    hint(&role, &offline);
+    arguments.output.show(&lint, |display| text(&lint, display))?;
+    output::write_stderr(&format!("{}; {}", summary(&lint), role.words()));
+    suggest_root_flag(&role, &offline);
     let is_clean = lint.defects.iter().all(|defect| defect.note);
     Ok(if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -53,11 +52,11 @@ pub(super) fn defect(defect: &Defect) -> document::SourceDefect {
 }
 
 /// Formats one `file:line: message` line per finding, defects before notes.
-fn text(lint: &document::Lint, look: Look) -> String {
+fn text(lint: &document::Lint, display: Look) -> String {
     let (notes, defects): (Vec<_>, Vec<_>) = lint.defects.iter().partition(|defect| defect.note);
     let line = |defect: &document::SourceDefect| {
         let (label, tone) = if defect.note { ("note", Tone::Faint) } else { ("defect", Tone::Bad) };
-        let message = format!("{}: {}", tone.paint(label, look.has_colour), defect.message);
+        let message = format!("{}: {}", tone.paint(label, display.has_colour), defect.message);
         defect_line(&defect.file, defect.line, &message) + "\n"
     };
     defects.into_iter().chain(notes).map(line).collect()

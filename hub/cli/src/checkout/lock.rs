@@ -8,7 +8,7 @@ use hub_core::desired::lock::LOCK_FILE;
 use hub_core::source::tree::VENDOR_FOLDER;
 use hub_render::worktree::lock::{Outcome, lock};
 
-use super::Renders;
+use super::RenderOptions;
 use crate::output::{self, count};
 
 #[derive(clap::Args)]
@@ -20,18 +20,18 @@ pub struct Arguments {
     #[arg(long)]
     update: bool,
     #[command(flatten)]
-    renders: Renders,
+    render_options: RenderOptions,
 }
 
 /// Fetches unpinned charts and bases, writes the lock file and prints the changes. Writes nothing if a fetch fails.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let Outcome { lock, changes, is_partial } =
-        lock(&arguments.path, arguments.update, &arguments.renders.renderer()).map_err(Error::msg)?;
+        lock(&arguments.path, arguments.update, &arguments.render_options.renderer()).map_err(Error::msg)?;
     for change in &changes {
         output::write(&format!("{change}\n"))?;
     }
     if is_partial {
-        output::tell("skipped the charts of declarations that have defects; run `drover lint` to list them");
+        output::write_stderr("skipped the charts of declarations that have defects; run `drover lint` to list them");
     }
     let (mut pins, mut files) = (count(lock.charts.len() as u64, "chart"), "it".to_owned());
     if !lock.bases.is_empty() {
@@ -39,11 +39,14 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
         files += &format!(" and {VENDOR_FOLDER}");
     }
     if !changes.is_empty() {
-        output::tell(&format!("wrote {} with {pins}; commit {files}", arguments.path.join(LOCK_FILE).display()));
+        output::write_stderr(&format!(
+            "wrote {} with {pins}; commit {files}",
+            arguments.path.join(LOCK_FILE).display()
+        ));
     } else if lock.charts.is_empty() && lock.bases.is_empty() {
-        output::tell("no bundle uses a remote chart or base");
+        output::write_stderr("no bundle uses a remote chart or base");
     } else {
-        output::tell(&format!("{LOCK_FILE} is up to date: {pins}"));
+        output::write_stderr(&format!("{LOCK_FILE} is up to date: {pins}"));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -19,7 +19,7 @@ use crate::output;
 
 /// Rendering options. A hub with the same options renders the same output.
 #[derive(clap::Args)]
-pub struct Renders {
+pub struct RenderOptions {
     /// Kubernetes version to render charts for, unless the bundle sets one
     #[arg(long, value_name = "VERSION", default_value = KUBE_VERSION)]
     kube_version: String,
@@ -34,7 +34,7 @@ pub struct Renders {
     credentials_dir: Option<PathBuf>,
 }
 
-impl Renders {
+impl RenderOptions {
     /// The same options as `drover-hub run` flags.
     #[must_use]
     pub fn arguments(&self) -> Vec<OsString> {
@@ -62,7 +62,7 @@ impl Renders {
 
 /// Selects the source that a directory is read as.
 #[derive(clap::Args)]
-pub struct Seen {
+pub struct SourceOptions {
     /// Directory with the root source's declarations. It must declare the Source named by --as; include its clusters to
     /// check more
     #[arg(long, value_name = "DIR", requires = "name")]
@@ -72,7 +72,7 @@ pub struct Seen {
     name: Option<String>,
 }
 
-impl Seen {
+impl SourceOptions {
     /// Reads the root source's declarations if `--root` is set.
     pub fn role(&self) -> Result<Role, RoleError> {
         match (&self.root, &self.name) {
@@ -84,11 +84,11 @@ impl Seen {
 
 /// Suggests `--root` and `--as`: a tree with bundles but no clusters is probably an additional source, which has fewer
 /// permissions than the root source.
-fn hint(role: &Role, tree: &Offline) {
+fn suggest_root_flag(role: &Role, tree: &Offline) {
     if *role == Role::default() && tree.clusters().is_empty() && !tree.catalog().bundles.is_empty() {
-        output::tell(
+        output::write_stderr(
             "no clusters are declared here; if this is an additional source, pass --root DIR --as NAME, \
-                 where DIR declares Source NAME, to check it with that source's permissions",
+             where DIR declares Source NAME, to check it with that source's permissions",
         );
     }
 }

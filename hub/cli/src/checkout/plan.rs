@@ -10,7 +10,7 @@ use hub_render::worktree::plan::{self, What};
 
 use super::lint::defect;
 use super::plan_text::{markdown, summary, text};
-use super::{Renders, Seen, commit, hint};
+use super::{RenderOptions, SourceOptions, commit, suggest_root_flag};
 use crate::output;
 use crate::output::plan as document;
 use crate::output::table::Look;
@@ -33,18 +33,18 @@ pub struct Arguments {
     source: PathBuf,
     /// Output format
     #[arg(short = 'o', long = "output", value_enum, default_value = "text", value_name = "FORMAT")]
-    format: Form,
+    format: OutputFormat,
     /// Exit 6 if anything would change, or 7 if the deletion guard would block a change
     #[arg(long)]
     exit_code: bool,
     #[command(flatten)]
-    seen: Seen,
+    source_options: SourceOptions,
     #[command(flatten)]
-    renders: Renders,
+    render_options: RenderOptions,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Form {
+enum OutputFormat {
     /// Human-readable text
     Text,
     /// Markdown for a pull request comment
@@ -56,28 +56,28 @@ enum Form {
 }
 
 pub async fn run(arguments: Arguments) -> Result<ExitCode> {
-    let (role, renderer) = (arguments.seen.role()?, arguments.renders.renderer());
-    let place = commit::place(&arguments.source)?;
-    let (against, before) = commit::load(&place, &arguments.against, &role, None, &renderer).await?;
+    let (role, renderer) = (arguments.source_options.role()?, arguments.render_options.renderer());
+    let repo = commit::locate(&arguments.source)?;
+    let (against, before) = commit::load(&repo, &arguments.against, &role, None, &renderer).await?;
     let (commit, after) = match &arguments.commit {
         Some(reference) => {
-            let (commit, tree) = commit::load(&place, reference, &role, Some(&before), &renderer).await?;
+            let (commit, tree) = commit::load(&repo, reference, &role, Some(&before), &renderer).await?;
             (Some(commit), tree)
         }
         None => (None, Offline::load_after(&arguments.source, &role, Some(before.catalog()), &renderer)?),
     };
     let plan = document(plan::plan(&before, &after), against, commit);
     match arguments.format {
-        Form::Text => output::write(&text(&plan, Look::of_stdout()))?,
-        Form::Markdown => output::write(&markdown(&plan))?,
-        Form::Json => output::write_data(&output::json(&plan)?)?,
-        Form::Yaml => output::write_data(&output::yaml(&plan)?)?,
+        OutputFormat::Text => output::write(&text(&plan, Look::for_stdout()))?,
+        OutputFormat::Markdown => output::write(&markdown(&plan))?,
+        OutputFormat::Json => output::write_data(&output::json(&plan)?)?,
+        OutputFormat::Yaml => output::write_data(&output::yaml(&plan)?)?,
     }
     match arguments.format {
-        Form::Text => output::tell(&format!("{}; {}", summary(&plan), role.words())),
-        Form::Markdown | Form::Json | Form::Yaml => output::tell(&role.words()),
+        OutputFormat::Text => output::write_stderr(&format!("{}; {}", summary(&plan), role.words())),
+        OutputFormat::Markdown | OutputFormat::Json | OutputFormat::Yaml => output::write_stderr(&role.words()),
     }
-    hint(&role, &after);
+    suggest_root_flag(&role, &after);
     Ok(exit_code(&plan, arguments.exit_code))
 }
 
@@ -93,35 +93,35 @@ fn exit_code(plan: &document::Plan, is_detailed: bool) -> ExitCode {
 /// Converts a plan to its `-o json` document.
 #[must_use]
 pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> document::Plan {
-    let object = |one: plan::ObjectChange| {
-        let change = match one.what {
+    let object = |entry: plan::ObjectChange| {
+        let change = match entry.what {
             What::Added => "added",
             What::Changed => "changed",
             What::Removed => "removed",
             What::Kept => "kept",
             What::HandedOver => "handedOver",
         };
-        let fields = one.fields.into_iter();
+        let fields = entry.fields.into_iter();
         let fields = fields.map(|field| document::Field { path: field.path, before: field.before, after: field.after });
         document::Object {
             change: change.into(),
-            object: one.object.to_string(),
-            other: one.other,
-            confirm: one.confirm,
+            object: entry.object.to_string(),
+            other: entry.other,
+            confirm: entry.confirm,
             fields: fields.collect(),
         }
     };
-    let change = |one: plan::Change| document::Change {
-        bundle: one.bundle,
-        clusters: one.clusters,
-        objects: one.objects.into_iter().map(object).collect(),
-        fold: one.fold,
+    let change = |change: plan::Change| document::Change {
+        bundle: change.bundle,
+        clusters: change.clusters,
+        objects: change.objects.into_iter().map(object).collect(),
+        fold: change.fold,
     };
-    let hold = |one: plan::GuardHold| document::GuardHold {
-        bundle: one.bundle,
-        clusters: one.clusters,
-        objects: one.objects,
-        empties: one.empties,
+    let hold = |hold: plan::GuardHold| document::GuardHold {
+        bundle: hold.bundle,
+        clusters: hold.clusters,
+        objects: hold.objects,
+        empties: hold.empties,
     };
     document::Plan {
         against,

@@ -9,10 +9,9 @@ use std::fmt::Write as _;
 
 use proto_model::printable;
 
-use crate::fleet::status::defect_line;
-use crate::output::count;
 use crate::output::plan::{Change, GuardHold, Object, Plan};
 use crate::output::table::{Look, Tone};
+use crate::output::{count, defect_line};
 pub use comment::markdown;
 
 /// Further clusters are only counted. `-o json` lists all of them.
@@ -20,19 +19,19 @@ const CLUSTERS_SHOWN: usize = 5;
 
 /// Formats the plan for a terminal.
 #[must_use]
-pub fn text(plan: &Plan, look: Look) -> String {
-    let paint = |tone: Tone, text: &str| tone.paint(text, look.has_colour).to_string();
+pub fn text(plan: &Plan, display: Look) -> String {
+    let paint = |tone: Tone, text: &str| tone.paint(text, display.has_colour).to_string();
     let mut out = String::new();
     for defect in &plan.defects {
         let message = format!("{}: {}", paint(Tone::Bad, "defect"), printable::line(&defect.message));
         out += &(defect_line(&defect.file, defect.line, &message) + "\n");
     }
-    for one in &plan.held {
+    for held in &plan.held {
         let _ = writeln!(
             out,
             "{} is held and will not change: {}",
-            paint(Tone::Heading, &one.bundle),
-            printable::line(&one.why)
+            paint(Tone::Heading, &held.bundle),
+            printable::line(&held.why)
         );
     }
     for block in blocks::fold(&plan.changes) {
@@ -54,7 +53,7 @@ pub fn text(plan: &Plan, look: Look) -> String {
         }
     }
     for hold in &plan.holds {
-        let _ = writeln!(out, "{} {}", paint(Tone::Bad, "guard:"), hold_words(hold));
+        let _ = writeln!(out, "{} {}", paint(Tone::Bad, "guard:"), describe_hold(hold));
     }
     for (names, label) in [
         (&plan.clusters_added, "newly declared"),
@@ -77,12 +76,12 @@ pub fn summary(plan: &Plan) -> String {
     if plan.changes.is_empty() {
         return format!("no changes; {defects}");
     }
-    let objects = |change: &str| {
-        let of = |one: &Change| one.objects.iter().filter(|one| one.change == change).count();
-        plan.changes.iter().map(|one| of(one) * one.clusters.len()).sum::<usize>()
+    let objects = |kind: &str| {
+        let per_cluster = |change: &Change| change.objects.iter().filter(|object| object.change == kind).count();
+        plan.changes.iter().map(|change| per_cluster(change) * change.clusters.len()).sum::<usize>()
     };
-    let bundles: BTreeSet<&String> = plan.changes.iter().map(|one| &one.bundle).collect();
-    let names: BTreeSet<&String> = plan.changes.iter().flat_map(|one| &one.clusters).collect();
+    let bundles: BTreeSet<&String> = plan.changes.iter().map(|change| &change.bundle).collect();
+    let names: BTreeSet<&String> = plan.changes.iter().flat_map(|change| &change.clusters).collect();
     let (bundles, clusters) = (count(bundles.len() as u64, "bundle"), count(names.len() as u64, "cluster"));
     let others = [("kept", "to keep"), ("handedOver", "to transfer")];
     let others = others.map(|(change, label)| match objects(change) {
@@ -91,7 +90,7 @@ pub fn summary(plan: &Plan) -> String {
     });
     format!(
         "{bundles} in {clusters}: {} to add, {} to change, {} to remove{} (objects, counted per cluster); \
-             {defects}",
+         {defects}",
         objects("added"),
         objects("changed"),
         objects("removed"),
@@ -110,7 +109,7 @@ fn sign(object: &Object) -> (&'static str, Tone) {
 }
 
 /// The suffix that explains a transfer, an orphaned object or a deletion that needs approval.
-fn fate(object: &Object) -> String {
+fn change_note(object: &Object) -> String {
     match (&*object.change, &object.other) {
         ("added", Some(other)) => format!(" (transferred from {other})"),
         ("handedOver", Some(other)) => format!(" (transferred to {other})"),
@@ -129,12 +128,12 @@ fn clusters(names: &[String]) -> String {
     }
 }
 
-fn hold_words(hold: &GuardHold) -> String {
+fn describe_hold(hold: &GuardHold) -> String {
     let GuardHold { bundle, clusters: names, objects, empties } = hold;
     let all = if *empties { " (all of its objects)" } else { "" };
     let (objects, names) = (count(*objects as u64, "object"), clusters(names));
     format!(
         "{bundle} would delete {objects}{all} in {names}; this needs `drover rollout approve {bundle} \
-             --deletions`"
+         --deletions`"
     )
 }

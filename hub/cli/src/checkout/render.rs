@@ -8,10 +8,9 @@ use clap::ValueEnum;
 use hub_render::worktree::{Offline, OfflineError};
 
 use crate::checkout::lint::defect;
-use crate::checkout::{Renders, Seen};
+use crate::checkout::{RenderOptions, SourceOptions};
 use crate::error::Error;
-use crate::fleet::status::defect_line;
-use crate::output::{self, yaml};
+use crate::output::{self, defect_line, yaml};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -24,16 +23,16 @@ pub struct Arguments {
     #[arg(long, value_name = "PATH", default_value = ".")]
     source: PathBuf,
     #[command(flatten)]
-    seen: Seen,
+    source_options: SourceOptions,
     #[command(flatten)]
-    renders: Renders,
+    render_options: RenderOptions,
     /// Output format
     #[arg(short = 'o', long = "output", value_enum, default_value = "yaml", value_name = "FORMAT")]
-    format: Form,
+    format: OutputFormat,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Form {
+enum OutputFormat {
     /// Multi-document YAML, as accepted by kubectl
     Yaml,
     /// A Kubernetes List in JSON
@@ -42,23 +41,23 @@ enum Form {
 
 /// Renders the bundle, binds the cluster's variables and prints the objects in apply order.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
-    let (role, renderer) = (arguments.seen.role()?, arguments.renders.renderer());
+    let (role, renderer) = (arguments.source_options.role()?, arguments.render_options.renderer());
     let offline = Offline::load_one(&arguments.source, &role, &arguments.bundle, &renderer)?;
     let mut objects =
-        offline.render(&arguments.bundle, &arguments.cluster).map_err(|error| explain(error, &offline))?;
+        offline.render(&arguments.bundle, &arguments.cluster).map_err(|error| add_hint(error, &offline))?;
     proto_model::apply_order::sort(&mut objects);
     let text = match arguments.format {
-        Form::Yaml => {
+        OutputFormat::Yaml => {
             let documents: Result<Vec<String>> = objects.iter().map(yaml).collect();
             documents?.join("---\n")
         }
-        Form::Json => output::json(&serde_json::json!({"apiVersion": "v1", "kind": "List", "items": objects}))?,
+        OutputFormat::Json => output::json(&serde_json::json!({"apiVersion": "v1", "kind": "List", "items": objects}))?,
     };
     output::write_data(&text)?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn explain(error: OfflineError, offline: &Offline) -> anyhow::Error {
+fn add_hint(error: OfflineError, offline: &Offline) -> anyhow::Error {
     match error {
         OfflineError::Unknown(message) if !offline.is_whole() => {
             let hint = "it may be in a declaration that has defects; run `drover lint` to list them";
@@ -73,7 +72,7 @@ fn explain(error: OfflineError, offline: &Offline) -> anyhow::Error {
             let lines: String = defects
                 .iter()
                 .map(defect)
-                .map(|one| format!("\n{}", defect_line(&one.file, one.line, &one.message)))
+                .map(|defect| format!("\n{}", defect_line(&defect.file, defect.line, &defect.message)))
                 .collect();
             anyhow::anyhow!("{error}{lines}\nrun `drover lint` to list all defects")
         }

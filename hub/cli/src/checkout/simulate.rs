@@ -15,15 +15,14 @@ use proto_model::Digest;
 use proto_model::time::span;
 use serde::Deserialize;
 
-use crate::checkout::{Renders, Seen, hint};
+use crate::checkout::{RenderOptions, SourceOptions, suggest_root_flag};
 use crate::error::Error;
-use crate::fleet::status::defect_line;
 use crate::output::rollout::{Event, Simulation};
 use crate::output::table::{Cell, Table};
-use crate::output::{self, Output, time};
+use crate::output::{self, Output, defect_line, time};
 
 /// Further defects are only counted.
-const DEFECTS_NAMED: usize = 20;
+const DEFECTS_SHOWN: usize = 20;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -46,9 +45,9 @@ pub struct Arguments {
     #[arg(long, default_value_t = 0)]
     seed: u64,
     #[command(flatten)]
-    seen: Seen,
+    source_options: SourceOptions,
     #[command(flatten)]
-    renders: Renders,
+    render_options: RenderOptions,
     #[command(flatten)]
     output: Output,
 }
@@ -56,32 +55,32 @@ pub struct Arguments {
 /// Runs the simulation. Exits 1 if a rollout does not finish or the working tree has defects.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let live = arguments.fleet.as_deref().map(read_fleet).transpose()?;
-    let joined = live.iter().flatten().map(|(name, one)| (name.clone(), one.labels.clone()));
-    let role = arguments.seen.role()?.with_joined(joined.collect());
-    let offline = Offline::load(&arguments.path, &role, &arguments.renders.renderer())?;
-    hint(&role, &offline);
+    let joined = live.iter().flatten().map(|(name, cluster)| (name.clone(), cluster.labels.clone()));
+    let role = arguments.source_options.role()?.with_joined(joined.collect());
+    let offline = Offline::load(&arguments.path, &role, &arguments.render_options.renderer())?;
+    suggest_root_flag(&role, &offline);
     let play = play(arguments, live.as_ref(), &offline)?;
     let outcome = simulate(play).context("the hub would reject this change")?;
     let document = document(&outcome);
-    arguments.output.show(&document, |look| table(&document).text(look))?;
-    output::tell(&summary(&outcome));
-    let is_clean = tell_defects(&offline);
+    arguments.output.show(&document, |display| table(&document).text(display))?;
+    output::write_stderr(&summary(&outcome));
+    let is_clean = report_defects(&offline);
     Ok(if outcome.stopped.is_none() && is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Prints the defects and returns true if there are none. They are listed here because `drover lint` does not know the
 /// clusters from `--fleet` and may miss them.
-fn tell_defects(offline: &Offline) -> bool {
+fn report_defects(offline: &Offline) -> bool {
     let defects: Vec<_> = offline.lint().into_iter().filter(|defect| !defect.note).collect();
-    for one in defects.iter().take(DEFECTS_NAMED) {
-        let line = (one.line != 0).then_some(one.line);
-        output::tell(&defect_line(&one.file, line, &format!("defect: {}", one.message)));
+    for defect in defects.iter().take(DEFECTS_SHOWN) {
+        let line = (defect.line != 0).then_some(defect.line);
+        output::write_stderr(&defect_line(&defect.file, line, &format!("defect: {}", defect.message)));
     }
     if !defects.is_empty() {
-        let more = defects.len().saturating_sub(DEFECTS_NAMED);
+        let more = defects.len().saturating_sub(DEFECTS_SHOWN);
         let more = if more > 0 { format!(" ({more} not shown)") } else { String::new() };
         let total = output::count(defects.len() as u64, "defect");
-        output::tell(&format!("{total} would block part of this change{more}"));
+        output::write_stderr(&format!("{total} would block part of this change{more}"));
     }
     defects.is_empty()
 }
@@ -92,15 +91,15 @@ fn play(arguments: &Arguments, live: Option<&BTreeMap<String, Cluster>>, offline
         let digest = Digest::of_parts([&arguments.seed.to_be_bytes()[..], name.as_bytes()]);
         u64::from(u16::from_be_bytes([digest.0[0], digest.0[1]])) % 100
     };
-    let site = |one: &ClusterFacts| {
-        let name = &one.name;
-        let is_disconnected = live.and_then(|live| live.get(name)).is_some_and(|one| !one.connected);
+    let site = |cluster: &ClusterFacts| {
+        let name = &cluster.name;
+        let is_disconnected = live.and_then(|live| live.get(name)).is_some_and(|cluster| !cluster.connected);
         let maintenance = declared.get(name).map(|item| item.spec.maintenance.clone()).unwrap_or_default();
         let is_dark = is_disconnected || percentile(name) < arguments.offline;
-        Site { labels: one.labels.clone(), maintenance, is_dark, fails: arguments.failing.contains(name) }
+        Site { labels: cluster.labels.clone(), maintenance, is_dark, fails: arguments.failing.contains(name) }
     };
-    let included = offline.clusters().iter().filter(|one| live.is_none_or(|live| live.contains_key(&one.name)));
-    let clusters: BTreeMap<String, Site> = included.map(|one| (one.name.clone(), site(one))).collect();
+    let included = offline.clusters().iter().filter(|cluster| live.is_none_or(|live| live.contains_key(&cluster.name)));
+    let clusters: BTreeMap<String, Site> = included.map(|cluster| (cluster.name.clone(), site(cluster))).collect();
     if let Some(name) = arguments.failing.iter().find(|name| !clusters.contains_key(*name)) {
         return Err(Error::NotFound(format!("--fail: cluster {name:?} is not in the simulated fleet")).into());
     }
@@ -111,7 +110,7 @@ fn play(arguments: &Arguments, live: Option<&BTreeMap<String, Cluster>>, offline
     }
     let mut facts = Shelf::default();
     let mut bundles = BTreeMap::new();
-    let wanted: BTreeSet<String> = arguments.bundles.iter().map(|name| crate::programs::full_bundle(name)).collect();
+    let wanted: BTreeSet<String> = arguments.bundles.iter().map(|name| crate::fleet::qualify_bundle(name)).collect();
     if let Some(name) = wanted.iter().find(|name| !offline.goals().bundles.contains_key(*name)) {
         return Err(Error::NotFound(format!("--bundle: bundle {name:?} does not exist or cannot be rolled out")).into());
     }
@@ -124,8 +123,8 @@ fn play(arguments: &Arguments, live: Option<&BTreeMap<String, Cluster>>, offline
             let pair = Pair { variant: content.variant, variables: content.variables.digest() };
             facts.add_variant(pair.variant, rendered.meta.clone());
             facts.add_variables(pair.variables, Arc::new(content.variables.clone()));
-            let included = offline.clusters().iter().filter(|one| numbers.contains(one.number));
-            change.goal.push((pair, included.map(|one| one.name.clone()).collect()));
+            let included = offline.clusters().iter().filter(|cluster| numbers.contains(cluster.number));
+            change.goal.push((pair, included.map(|cluster| cluster.name.clone()).collect()));
         }
         bundles.insert(full.clone(), change);
     }
@@ -150,7 +149,7 @@ fn read_fleet(path: &Path) -> Result<BTreeMap<String, Cluster>> {
     let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let parsed: Clusters = serde_json::from_slice(&text)
         .with_context(|| format!("{} is not the output of `drover get clusters -o json`", path.display()))?;
-    Ok(parsed.clusters.into_iter().map(|one| (one.cluster.clone(), one)).collect())
+    Ok(parsed.clusters.into_iter().map(|cluster| (cluster.cluster.clone(), cluster)).collect())
 }
 
 fn document(outcome: &Outcome) -> Simulation {
@@ -182,6 +181,6 @@ fn summary(outcome: &Outcome) -> String {
     let reached = format!("{} of {} clusters updated", outcome.reached, outcome.wanted);
     match &outcome.stopped {
         None => format!("finished after {after}; {reached}"),
-        Some(why) => format!("the rollout would not finish: {why}\n{reached} after {after}"),
+        Some(reason) => format!("the rollout would not finish: {reason}\n{reached} after {after}"),
     }
 }

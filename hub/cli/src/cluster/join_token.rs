@@ -9,7 +9,7 @@ use proto_wire::control::CreateJoinToken;
 use proto_wire::control::execute_request::Command;
 
 use crate::client::Client;
-use crate::output::time::parse_span;
+use crate::output::time::parse_duration;
 use crate::output::{self, Output, document};
 
 #[derive(clap::Args)]
@@ -28,7 +28,7 @@ pub struct Arguments {
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     uses: Option<u32>,
     /// How long the token is valid
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_span)]
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
     ttl: std::time::Duration,
     /// Reason to record in the audit log
     #[arg(long, default_value = "", hide_default_value = true)]
@@ -63,10 +63,10 @@ pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
         Some(name) => name.clone(),
         None => "NAME".to_owned(),
     };
-    let answer = client.execute(Command::CreateJoinToken(command), &arguments.reason).await?;
-    let document = document::JoinToken { applied_index: answer.applied_index, token: answer.token };
+    let response = client.execute(Command::CreateJoinToken(command), &arguments.reason).await?;
+    let document = document::JoinToken { applied_index: response.applied_index, token: response.token };
     arguments.output.show(&document, |_| format!("{}\n", document.token))?;
-    output::tell(&format!(
+    output::write_stderr(&format!(
         "The token is shown only once. To join a cluster, run:\n  \
          drover-spoke --dir /var/lib/drover-spoke --cluster {name} --token TOKEN --kubeconfig FILE"
     ));
@@ -81,14 +81,14 @@ mod tests {
     use clap::Parser;
 
     #[derive(Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         arguments: Arguments,
     }
 
     fn parse(line: &str) -> Result<CreateJoinToken, clap::Error> {
-        let words = std::iter::once("join-token").chain(line.split_whitespace());
-        Ok(Line::try_parse_from(words)?.arguments.command())
+        let arguments = std::iter::once("join-token").chain(line.split_whitespace());
+        Ok(CommandLine::try_parse_from(arguments)?.arguments.command())
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! `drover cluster`: adds, lists and removes clusters.
 
 pub mod join_token;
-pub mod part;
+pub mod membership;
 pub mod remove;
 
 use std::process::ExitCode;
@@ -16,7 +16,7 @@ use crate::fleet::get;
 use crate::output::Output;
 
 #[derive(Subcommand)]
-pub enum Verb {
+pub enum Action {
     /// Create a token that lets spokes join the fleet
     JoinToken(join_token::Arguments),
     /// List clusters
@@ -33,23 +33,23 @@ pub enum Verb {
     /// Let a new spoke take over a cluster's name, for example after a reinstall
     ///
     /// The new spoke needs a new join token and an empty state directory.
-    Replace(part::Arguments),
+    Replace(membership::Arguments),
     /// Revoke a cluster's certificate and disconnect its spoke
     ///
     /// The cluster can rejoin only with a join token that is created after the revocation.
-    Revoke(part::Arguments),
+    Revoke(membership::Arguments),
 }
 
-pub async fn run(client: Client, verb: Verb) -> Result<ExitCode> {
-    match verb {
-        Verb::JoinToken(arguments) => join_token::run(client, arguments).await,
-        Verb::List { output } => get::run(client, get::What::Clusters { output }).await,
-        Verb::Remove(arguments) => remove::run(client, arguments).await,
-        Verb::Replace(arguments) => {
-            part::run(client, arguments, |cluster| Command::ReplaceCluster(ReplaceCluster { cluster })).await
+pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
+    match action {
+        Action::JoinToken(arguments) => join_token::run(client, arguments).await,
+        Action::List { output } => get::run(client, get::Resource::Clusters { output }).await,
+        Action::Remove(arguments) => remove::run(client, arguments).await,
+        Action::Replace(arguments) => {
+            membership::run(client, arguments, |cluster| Command::ReplaceCluster(ReplaceCluster { cluster })).await
         }
-        Verb::Revoke(arguments) => {
-            part::run(client, arguments, |cluster| Command::RevokeCluster(RevokeCluster { cluster })).await
+        Action::Revoke(arguments) => {
+            membership::run(client, arguments, |cluster| Command::RevokeCluster(RevokeCluster { cluster })).await
         }
     }
 }

@@ -6,13 +6,13 @@ use anyhow::Result;
 use proto_wire::control::RemoveCluster;
 use proto_wire::control::execute_request::Command;
 
-use super::part;
+use super::membership;
 use crate::client::Client;
 
 #[derive(clap::Args)]
 pub struct Remove {
     #[command(flatten)]
-    part: part::Arguments,
+    common: membership::Arguments,
     /// Also delete the objects of its bundles; the deletion guard still applies
     #[arg(long)]
     delete_objects: bool,
@@ -22,7 +22,7 @@ pub struct Remove {
 }
 
 pub async fn run(client: Client, arguments: Remove) -> Result<ExitCode> {
-    let Remove { part, delete_objects, now } = arguments;
+    let Remove { common, delete_objects, now } = arguments;
     let command = |cluster| Command::RemoveCluster(RemoveCluster { cluster, delete_objects, now });
-    part::run(client, part, command).await
+    membership::run(client, common, command).await
 }

@@ -7,10 +7,10 @@ use anyhow::Result;
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::fleet::qualify_bundle;
 use crate::output::detail::{Diff, DiffObject};
 use crate::output::table::{Look, Tone};
 use crate::output::{Output, count, push_line};
-use crate::programs::full_bundle;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -24,23 +24,23 @@ pub struct Arguments {
 
 /// Prints the diff. Exit code 1 means that something differs, so a refused request gets its own exit code.
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
-    let bundle = full_bundle(&arguments.bundle);
-    let answer = client.diff(&arguments.cluster, &bundle).await.map_err(|error| match error {
-        Error::Refused(why) => Error::Unanswered(why),
+    let bundle = qualify_bundle(&arguments.bundle);
+    let response = client.diff(&arguments.cluster, &bundle).await.map_err(|error| match error {
+        Error::Refused(reason) => Error::SpokeUnavailable(reason),
         other => other,
     })?;
-    let document = Diff::of(arguments.cluster, bundle, answer);
-    arguments.output.show(&document, |look| text(&document, look))?;
+    let document = Diff::new(arguments.cluster, bundle, response);
+    arguments.output.show(&document, |display| text(&document, display))?;
     let is_clean = document.objects.is_empty() && document.unseen == 0;
     Ok(if is_clean { ExitCode::SUCCESS } else { ExitCode::from(1) })
 }
 
 /// Formats each differing object, followed by a summary line.
 #[must_use]
-pub fn text(diff: &Diff, look: Look) -> String {
+pub fn text(diff: &Diff, display: Look) -> String {
     let mut text = String::new();
     for object in &diff.objects {
-        write_object(&mut text, object, look);
+        write_object(&mut text, object, display);
     }
     if diff.objects.is_empty() {
         let _ = write!(text, "no differences: {} in sync", count(diff.same, "object"));
@@ -55,8 +55,8 @@ pub fn text(diff: &Diff, look: Look) -> String {
     text
 }
 
-fn write_object(text: &mut String, object: &DiffObject, look: Look) {
-    let paint = |line: String, tone: Tone| tone.paint(&line, look.has_colour);
+fn write_object(text: &mut String, object: &DiffObject, display: Look) {
+    let paint = |line: String, tone: Tone| tone.paint(&line, display.has_colour);
     let name = proto_model::printable::line(&object.object);
     match object.change.as_str() {
         "missing" => {
@@ -66,8 +66,8 @@ fn write_object(text: &mut String, object: &DiffObject, look: Look) {
             let _ = writeln!(text, "{}", paint(format!("- {name}: no longer desired, would be deleted"), Tone::Bad));
         }
         "unknown" => {
-            let why = object.message.as_deref().unwrap_or_default();
-            let _ = writeln!(text, "{}", paint(format!("? {name}: cannot be compared: {why}"), Tone::Busy));
+            let reason = object.message.as_deref().unwrap_or_default();
+            let _ = writeln!(text, "{}", paint(format!("? {name}: cannot be compared: {reason}"), Tone::Busy));
         }
         _ => {
             let _ = writeln!(text, "--- {name} live\n+++ {name} desired");

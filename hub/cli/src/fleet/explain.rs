@@ -1,95 +1,87 @@
-//! `drover explain CLUSTER [BUNDLE]`: why it is not as Git says, down to the object.
+//! `drover explain`: shows why a cluster or bundle does not match Git, down to individual objects.
 
 use std::fmt::Write;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use proto_model::protocol_text::{SUSPENDED_AT_HUB, SUSPENDED_LOCALLY};
+use proto_wire::control::{Bundle, Cluster, Defect, Problem, VariableOrigin};
 
-use super::status::defect_line;
-use super::{short, tone};
+use super::{qualify_bundle, short_or_none, tone};
 use crate::client::Client;
 use crate::output::table::{Cell, Look, Table, Tone};
-use crate::output::{Output, count, detail, document, push_line, ranking, time};
-use crate::programs::full_bundle;
-use crate::view::{Bundle, Cluster, Defect, Given, Problem, Variable};
+use crate::output::{Output, count, defect_line, detail, document, non_zero, problem_line, push_line, ranking, time};
 
-/// Arguments of `drover explain`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The cluster
+    /// Cluster name
     cluster: String,
-    /// The bundle: SOURCE/BUNDLE, or BUNDLE of the source main [default: all]
+    /// Bundle, as SOURCE/NAME, or NAME for the source "main" [default: all bundles]
     bundle: Option<String>,
-    /// Show where the value of each variable comes from
+    /// Also show each variable's value and where it is set
     #[arg(long)]
     variables: bool,
     #[command(flatten)]
     output: Output,
 }
 
-/// Asks and shows the answer.
-///
-/// # Errors
-/// What went wrong and what to do next.
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
-    let bundle = arguments.bundle.as_deref().map(full_bundle).unwrap_or_default();
-    let answer = client.explain(&arguments.cluster, &bundle).await?;
-    let mut cluster =
-        answer.cluster.map(Cluster::from).context("the hub's answer names no cluster; its log may say why")?;
-    for note in answer.notes.into_iter().map(Defect::from) {
-        let bundle = cluster.bundles.iter_mut().find(|bundle| note.bundle.as_deref() == Some(&bundle.bundle));
-        bundle.into_iter().for_each(|bundle| bundle.notes.push(note.clone()));
-    }
-    let variables: Option<Vec<Variable>> =
-        arguments.variables.then(|| answer.variables.into_iter().map(Variable::from).collect());
+    let bundle = arguments.bundle.as_deref().map(qualify_bundle).unwrap_or_default();
+    let response = client.explain(&arguments.cluster, &bundle).await?;
+    let cluster = response.cluster.context("the hub's response contains no cluster; check the hub's log")?;
+    let variables = arguments.variables.then_some(&response.variables[..]);
     let document = document::Explain {
-        applied_index: answer.applied_index,
+        applied_index: response.applied_index,
         cluster: (&cluster).into(),
-        bundles: cluster.bundles.iter().map(document::ExplainBundle::from).collect(),
-        variables: variables.as_ref().map(|list| list.iter().map(detail::Variable::from).collect()),
+        bundles: cluster.bundles.iter().map(|bundle| document::ExplainBundle::new(bundle, &response.notes)).collect(),
+        variables: variables.map(|list| list.iter().map(detail::Variable::from).collect()),
     };
-    arguments.output.show(&document, |look| text(&cluster, variables.as_deref(), look))?;
+    arguments.output.show(&document, |display| text(&cluster, &response.notes, variables, display))?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// The cluster, then each bundle with what keeps it, worst first.
+/// Formats the cluster, then its bundles with their holds, problems and rendering notes, worst first.
 #[must_use]
-pub fn text(cluster: &Cluster, variables: Option<&[Variable]>, look: Look) -> String {
-    let mut text = Tone::Heading.paint(&cluster.cluster, look.has_colour);
+pub fn text(cluster: &Cluster, notes: &[Defect], variables: Option<&[VariableOrigin]>, display: Look) -> String {
+    let mut text = Tone::Heading.paint(&cluster.cluster, display.has_colour);
     text.push_str(&format!(", generation {}", cluster.generation));
-    // Of a spoke that was not heard since the hub was started nobody knows what it has stored.
+    // The acknowledged generation is unknown if the spoke has not connected since the hub started.
     let is_known = cluster.connected || cluster.acked_generation > 0;
     if is_known && cluster.acked_generation != cluster.generation {
-        let _ = write!(text, " (its spoke has stored {})", cluster.acked_generation);
+        let _ = write!(text, " (spoke has acknowledged {})", cluster.acked_generation);
     }
     text.push_str(if cluster.connected { ", connected" } else { ", not connected" });
-    if let Some(seen) = cluster.seen_unix_millis.filter(|_| !cluster.connected) {
-        let _ = write!(text, ", last heard {} ago", time::age(seen, look.now_unix_millis));
+    if !cluster.connected && cluster.seen_unix_millis != 0 {
+        let _ = write!(text, ", last seen {} ago", time::age(cluster.seen_unix_millis, display.now_unix_millis));
     }
     text.push('\n');
-    if let Some(hold) = &cluster.hold {
-        push_line(&mut text, &format!("  {hold}"));
+    if !cluster.hold.is_empty() {
+        push_line(&mut text, &format!("  {}", cluster.hold));
     }
     if cluster.bundles.is_empty() {
-        text.push_str("  no bundle is assigned to it; `drover get bundles` lists what there is\n");
+        text.push_str("  no bundle is assigned to this cluster; list bundles with `drover get bundles`\n");
     }
     let mut bundles: Vec<&Bundle> = cluster.bundles.iter().collect();
-    bundles.sort_by_key(|bundle| ranking::of_bundle(bundle, cluster.connected));
+    bundles.sort_by_key(|bundle| ranking::bundle_rank(bundle, cluster.connected));
     for bundle in bundles {
         text.push('\n');
-        explain_bundle(&mut text, bundle, look);
+        write_state(&mut text, bundle, display);
+        write_problems(&mut text, bundle);
+        for note in notes.iter().filter(|note| note.bundle == bundle.bundle) {
+            let message = format!("{}: {}", Tone::Faint.paint("note", display.has_colour), note.message);
+            let _ = writeln!(text, "  {}", defect_line(&note.file, non_zero(note.line), &message));
+        }
     }
     if let Some(variables) = variables {
         text.push('\n');
-        text.push_str(&variables_table(variables).text(look));
+        text.push_str(&variables_table(variables).text(display));
     }
     text
 }
 
-// Writing to a string has no way to fail.
-fn explain_bundle(text: &mut String, bundle: &Bundle, look: Look) {
-    let paint = |word: &str, tone: Tone| tone.paint(word, look.has_colour);
+fn write_state(text: &mut String, bundle: &Bundle, display: Look) {
+    let paint = |label: &str, tone: Tone| tone.paint(label, display.has_colour);
+    let age = |since| time::age(since, display.now_unix_millis);
     let _ = write!(
         text,
         "{}: {}, {}",
@@ -97,93 +89,81 @@ fn explain_bundle(text: &mut String, bundle: &Bundle, look: Look) {
         paint(&bundle.sync, tone(&bundle.sync)),
         paint(&bundle.health, tone(&bundle.health))
     );
-    // Where nothing was said of what is assigned, nobody knows how many objects there are.
-    if let Some(since) = bundle.since_unix_millis {
-        let age = time::age(since, look.now_unix_millis);
-        let _ = write!(text, " for {age}, {}", count(bundle.objects, "object"));
+    // The object count is unknown until the spoke has reported on the assigned variant.
+    if let Some(since) = non_zero(bundle.since_unix_millis) {
+        let _ = write!(text, " for {}, {}", age(since), count(bundle.objects, "object"));
     }
-    let _ = writeln!(text, ", commit {}", bundle.commit.as_deref().map_or("none", short));
+    let _ = writeln!(text, ", commit {}", short_or_none(&bundle.commit));
     if bundle.variant != bundle.goal_variant {
-        let name = |variant: &Option<String>| variant.as_deref().map_or("nothing", short).to_owned();
-        let _ = writeln!(text, "  assigned is {}, Git asks for {}", name(&bundle.variant), name(&bundle.goal_variant));
+        let (assigned, desired) = (short_or_none(&bundle.variant), short_or_none(&bundle.goal_variant));
+        let _ = writeln!(text, "  assigned content differs from Git (content digest {assigned}, desired {desired})");
     }
-    let held = bundle.hold.as_ref().map_or("", |hold| &hold.message);
-    for one in bundle.suspensions.iter().filter(|one| one.message != held) {
-        push_line(text, &format!("  {}", one.message));
+    for suspension in bundle.suspensions.iter().filter(|suspension| suspension.message != hold_message(bundle)) {
+        push_line(text, &format!("  {}", suspension.message));
     }
     if bundle.suspended && bundle.suspensions.is_empty() {
-        text.push_str("  suspended: the spoke was told to keep its hands off\n");
+        text.push_str("  suspended: the spoke makes no changes to this bundle\n");
     }
     if bundle.drifted {
-        text.push_str("  drifted: somebody changed an object, and it was not put right yet\n");
+        text.push_str("  drifted: an object was changed outside Drover and has not been corrected yet\n");
     }
     if let Some(hold) = &bundle.hold {
-        let since = hold.since_unix_millis.map(|since| format!(" for {}", time::age(since, look.now_unix_millis)));
+        let since = non_zero(hold.since_unix_millis).map(|since| format!(" for {}", age(since)));
         push_line(text, &format!("  held{} ({}): {}", since.unwrap_or_default(), hold.kind, hold.message));
-        list(text, "    would go: ", &hold.objects, hold.objects_total);
-    }
-    // What the hold says already is not said twice.
-    let is_said = |problem: &&Problem| {
-        let is_suspension = problem.object.is_none()
-            && [SUSPENDED_LOCALLY, SUSPENDED_AT_HUB].iter().any(|words| problem.message.starts_with(words));
-        if is_suspension && !bundle.suspensions.is_empty() {
-            return true;
+        for object in &hold.objects {
+            push_line(text, &format!("    would delete: {object}"));
         }
-        let object = problem.object.as_deref().unwrap_or_default();
-        held.starts_with(&problem.message) || held.starts_with(&format!("{object}: {}", problem.message))
+        let more = hold.objects_total.saturating_sub(hold.objects.len() as u64);
+        if more > 0 {
+            let _ = writeln!(text, "    would delete: {more} more");
+        }
+    }
+}
+
+fn hold_message(bundle: &Bundle) -> &str {
+    bundle.hold.as_ref().map_or("", |hold| &hold.message)
+}
+
+/// Writes the problems that the hold and the suspensions have not already described.
+fn write_problems(text: &mut String, bundle: &Bundle) {
+    let hold = hold_message(bundle);
+    let is_duplicate = |problem: &Problem| {
+        let is_suspension = problem.object.is_empty()
+            && [SUSPENDED_LOCALLY, SUSPENDED_AT_HUB].iter().any(|prefix| problem.message.starts_with(prefix));
+        (is_suspension && !bundle.suspensions.is_empty())
+            || hold.starts_with(&problem.message)
+            || hold.starts_with(&format!("{}: {}", problem.object, problem.message))
     };
-    for problem in bundle.problems.iter().filter(|problem| !is_said(problem)) {
-        let object = problem.object.as_ref().map(|object| format!("{object}: ")).unwrap_or_default();
-        // Of what was applied, or is on its way, it is said how it is doing: nobody tries that again.
-        let is_health = matches!(bundle.sync.as_str(), "Applied" | "Applying");
-        let end = match problem.is_final {
-            true => "; this will not change by waiting",
+    // Problems of an Applied or Applying bundle describe its health, so there is nothing to retry.
+    let is_health = matches!(bundle.sync.as_str(), "Applied" | "Applying");
+    for problem in bundle.problems.iter().filter(|problem| !is_duplicate(problem)) {
+        let outlook = match problem.r#final {
+            true => "; retrying will not fix this",
             false if is_health => "",
-            false => "; will be tried again",
+            false => "; will be retried",
         };
-        push_line(text, &format!("  {object}{}{end}", problem.message));
+        push_line(text, &format!("  {}{outlook}", problem_line(problem)));
     }
     if bundle.problems_more > 0 {
         let _ = writeln!(text, "  and {} more", bundle.problems_more);
     }
-    for note in &bundle.notes {
-        let word = paint("note", Tone::Faint);
-        let _ = writeln!(text, "  {}", defect_line(&note.file, note.line, &format!("{word}: {}", note.message)));
-    }
 }
 
-fn list(text: &mut String, prefix: &str, lines: &[String], total: u64) {
-    for line in lines {
-        push_line(text, &format!("{prefix}{line}"));
-    }
-    let more = total.saturating_sub(lines.len() as u64);
-    if more > 0 {
-        let _ = writeln!(text, "{prefix}{more} more");
-    }
-}
-
-/// A line for each value that is given: the one that counts, then those that it stands over.
-fn variables_table(variables: &[Variable]) -> Table {
-    let mut table = Table::new(&["BUNDLE", "VARIABLE", "VALUE", "FROM", "AT"]);
+/// One row for each variable's effective value, followed by rows for the values that it overrides.
+fn variables_table(variables: &[VariableOrigin]) -> Table {
+    let mut table = Table::new(&["BUNDLE", "VARIABLE", "VALUE", "ORIGIN", "FILE"]);
     for variable in variables {
-        let (bundle, name) = (Cell::from(&variable.bundle), Cell::from(&variable.name));
-        let Some((first, others)) = variable.values.split_first() else {
-            table.push(vec![bundle, name, "-".into(), "nothing gives it a value".into(), "".into()]);
-            continue;
-        };
-        table.push(vec![bundle, name, Cell::from(&first.value), Cell::from(&first.origin), at(first)]);
-        for over in others {
-            let origin = format!("(over {})", over.origin);
-            table.push(vec!["".into(), "".into(), Cell::from(&over.value), Cell::from(&origin), at(over)]);
+        let (value, origin) = if variable.missing { ("-", "not set") } else { (&*variable.value, &*variable.origin) };
+        let row = [&*variable.bundle, &variable.name, value, origin, &location(&variable.file, variable.line)];
+        table.push(row.map(Cell::from).into());
+        for hidden in &variable.overridden {
+            let origin = format!("{} (overridden)", hidden.origin);
+            table.push(["", "", &hidden.value, &origin, &location(&hidden.file, hidden.line)].map(Cell::from).into());
         }
     }
     table
 }
 
-fn at(given: &Given) -> Cell {
-    match (&given.file, given.line) {
-        (Some(file), Some(line)) => Cell::from(&format!("{file}:{line}")),
-        (Some(file), None) => Cell::from(file),
-        (None, _) => "".into(),
-    }
+fn location(file: &str, line: u32) -> String {
+    if file.is_empty() || line == 0 { file.to_owned() } else { format!("{file}:{line}") }
 }

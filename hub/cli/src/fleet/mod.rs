@@ -11,8 +11,8 @@ use crate::output::table::Tone;
 
 /// The colour of a sync or health state.
 #[must_use]
-pub fn tone(word: &str) -> Tone {
-    match word {
+pub fn tone(state: &str) -> Tone {
+    match state {
         "Applied" | "Healthy" => Tone::Good,
         "Failed" | "Degraded" => Tone::Bad,
         _ => Tone::Busy,
@@ -23,4 +23,16 @@ pub fn tone(word: &str) -> Tone {
 #[must_use]
 pub fn short(id: &str) -> &str {
     id.get(..8).unwrap_or(id)
+}
+
+/// Like [`short`], but returns "none" for an empty id.
+#[must_use]
+pub fn short_or_none(id: &str) -> &str {
+    if id.is_empty() { "none" } else { short(id) }
+}
+
+/// Expands a bundle name to `source/bundle`. A name without a source belongs to the root source, `main`.
+#[must_use]
+pub fn qualify_bundle(name: &str) -> String {
+    if name.contains('/') { name.to_owned() } else { format!("main/{name}") }
 }

@@ -1,11 +1,12 @@
 //! Tables for `drover get tokens` and `drover get audit`.
 
 use crate::output::record::{Audit, Token};
+use crate::output::reword::reword;
 use crate::output::table::{Cell, Look, Table};
 use crate::output::time;
 
 #[must_use]
-pub fn tokens_table(tokens: &[Token], look: Look) -> Table {
+pub fn tokens_table(tokens: &[Token], display: Look) -> Table {
     let mut table = Table::new(&["TOKEN", "NAMES", "LABELS", "USED", "REMAINING", "EXPIRES"]);
     for token in tokens {
         let labels: Vec<String> = token.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
@@ -15,20 +16,20 @@ pub fn tokens_table(tokens: &[Token], look: Look) -> Table {
             Cell::or_dash(Some(&labels.join(","))),
             Cell::from(token.used.to_string()),
             Cell::from(token.uses_left.to_string()),
-            Cell::from(time::ahead(token.expires_unix_millis, look.now_unix_millis)),
+            Cell::from(time::relative(token.expires_unix_millis, display.now_unix_millis)),
         ]);
     }
     table
 }
 
 #[must_use]
-pub fn audit_table(audit: &[Audit], look: Look) -> Table {
+pub fn audit_table(audit: &[Audit], display: Look) -> Table {
     let mut table = Table::new(&["AGE", "OPERATOR", "ACTION", "REASON"]);
     for entry in audit {
         table.push(vec![
-            Cell::from(time::age(entry.unix_millis, look.now_unix_millis)),
+            Cell::from(time::age(entry.unix_millis, display.now_unix_millis)),
             Cell::from(&entry.who),
-            Cell::from(&entry.what),
+            Cell::from(reword(&entry.what)),
             Cell::from(entry.why.as_deref().unwrap_or_default()),
         ]);
     }

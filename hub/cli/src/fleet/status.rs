@@ -1,117 +1,111 @@
-//! `drover status`: every bundle in every cluster, worst first.
+//! `drover status`: shows the sync and health of every bundle in every cluster, worst first.
 
 use std::fmt::Write;
 use std::process::ExitCode;
 
 use anyhow::Result;
 use proto_model::time::utc;
-use proto_wire::control::GetBundles;
 use proto_wire::control::get_request::What;
+use proto_wire::control::{Bundle, Cluster, GetBundles, Recovery, Source, StatusResponse};
 use tokio_stream::StreamExt;
 
-use super::{short, tone};
+use super::{qualify_bundle, short, tone};
 use crate::client::Client;
 use crate::error::Error;
+use crate::output::ranking::{self, Rank};
 use crate::output::screen::Screen;
 use crate::output::table::{Cell, Look, Table, Tone};
-use crate::output::{self, Format, Output, document, ranking, time};
-use crate::programs::full_bundle;
-use crate::view::{Bundle, Cluster, Recovery, Source, Status};
+use crate::output::{self, Format, Output, describe_defect, document};
 
-/// Arguments of `drover status`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// Only this cluster; repeat for more
+    /// Show only this cluster (repeatable)
     #[arg(long = "cluster", value_name = "NAME")]
     clusters: Vec<String>,
-    /// Only this bundle; repeat for more
+    /// Show only this bundle (repeatable)
     #[arg(long = "bundle", value_name = "NAME")]
     bundles: Vec<String>,
-    /// Show it again on each change, until Ctrl-C
+    /// Update the output after every change until Ctrl-C; with -o json, print one document per line
     #[arg(long, short)]
     watch: bool,
     #[command(flatten)]
     output: Output,
 }
 
-/// Shows the status once or again and again.
-///
-/// # Errors
-/// What went wrong and what to do next.
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
-    let bundles: Vec<String> = arguments.bundles.iter().map(|name| full_bundle(name)).collect();
-    let mut status = Status::from(client.status(&arguments.clusters, &bundles).await?);
-    known(&status, &arguments.clusters)?;
+    let bundles: Vec<String> = arguments.bundles.iter().map(|name| qualify_bundle(name)).collect();
+    let mut status = client.status(&arguments.clusters, &bundles).await?;
+    check_clusters_exist(&status, &arguments.clusters)?;
     if !bundles.is_empty() {
-        known_bundles(&mut client, &bundles).await?;
+        check_bundles_exist(&mut client, &bundles).await?;
     }
     if arguments.watch {
         return watch(client, &arguments, &bundles).await;
     }
-    narrow(&mut status, &bundles);
-    if let Some(words) = nothing(&status, &arguments.clusters, &bundles) {
-        output::tell(&words);
+    drop_unrelated_clusters(&mut status, &bundles);
+    if let Some(message) = no_match_message(&status, &arguments.clusters, &bundles) {
+        output::write_stderr(&message);
         if matches!(arguments.output.format, Format::Table | Format::Wide) {
             return Ok(ExitCode::SUCCESS);
         }
     }
-    arguments.output.show(&document::Status::from(&status), |look| tables(&status, look))?;
+    arguments.output.show(&document::Status::from(&status), |display| tables(&status, display))?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// What to say where nothing of what was asked for is left.
-fn nothing(status: &Status, clusters: &[String], bundles: &[String]) -> Option<String> {
-    let asked = match (clusters, bundles) {
+/// The message to show if the filters match no cluster.
+fn no_match_message(status: &StatusResponse, clusters: &[String], bundles: &[String]) -> Option<String> {
+    status.clusters.is_empty().then_some(match (clusters, bundles) {
         ([], []) => return None,
-        (_, []) => return status.clusters.is_empty().then(|| format!("{} left the fleet", clusters.join(" and "))),
-        ([], _) => "no cluster".to_owned(),
-        _ => "none of these clusters".to_owned(),
-    };
-    status.clusters.is_empty().then(|| format!("{asked} runs {} or should", bundles.join(" or ")))
+        (_, []) => format!("{} left the fleet", clusters.join(" and ")),
+        ([], _) => format!("no cluster runs or is targeted by {}", bundles.join(" or ")),
+        _ => format!("none of these clusters runs or is targeted by {}", bundles.join(" or ")),
+    })
 }
 
-/// A filter that names nothing is more likely a slip than a question.
-fn known(status: &Status, clusters: &[String]) -> Result<(), Error> {
+/// An unknown name in a filter is probably a typo, so it is an error instead of an empty result.
+fn check_clusters_exist(status: &StatusResponse, clusters: &[String]) -> Result<(), Error> {
     match clusters.iter().find(|name| !status.clusters.iter().any(|cluster| cluster.cluster == **name)) {
-        Some(name) => Err(Error::NotFound(format!("there is no cluster {name:?}; `drover cluster list` shows all"))),
-        None => Ok(()),
-    }
-}
-
-async fn known_bundles(client: &mut Client, bundles: &[String]) -> Result<()> {
-    let all = client.get(What::Bundles(GetBundles {})).await?.bundles;
-    match bundles.iter().find(|name| !all.iter().any(|bundle| bundle.bundle == **name)) {
         Some(name) => {
-            Err(Error::NotFound(format!("there is no bundle {name:?}; `drover get bundles` shows all")).into())
+            Err(Error::NotFound(format!("cluster {name:?} not found; list clusters with `drover cluster list`")))
         }
         None => Ok(()),
     }
 }
 
-/// Who asks for bundles wants to see no cluster that has nothing to do with them.
-fn narrow(status: &mut Status, bundles: &[String]) {
+async fn check_bundles_exist(client: &mut Client, bundles: &[String]) -> Result<()> {
+    let all = client.get(What::Bundles(GetBundles {})).await?.bundles;
+    match bundles.iter().find(|name| !all.iter().any(|bundle| bundle.bundle == **name)) {
+        Some(name) => {
+            Err(Error::NotFound(format!("bundle {name:?} not found; list bundles with `drover get bundles`")).into())
+        }
+        None => Ok(()),
+    }
+}
+
+/// With a bundle filter, removes the clusters that have none of those bundles.
+fn drop_unrelated_clusters(status: &mut StatusResponse, bundles: &[String]) {
     status.clusters.retain(|cluster| bundles.is_empty() || !cluster.bundles.is_empty());
 }
 
-/// A connection that ends is made again, as long as the hub can be reached at all.
+/// Prints every status update. Reconnects when the stream ends, and fails only if the hub is unreachable.
 async fn watch(mut client: Client, arguments: &Arguments, bundles: &[String]) -> Result<ExitCode> {
-    let mut screen = Screen::of_stdout();
+    let mut screen = Screen::for_stdout();
     loop {
         let mut stream = client.watch(&arguments.clusters, bundles).await?;
-        while let Some(Ok(answer)) = stream.next().await {
-            let mut status = Status::from(answer);
-            narrow(&mut status, bundles);
+        while let Some(Ok(mut status)) = stream.next().await {
+            drop_unrelated_clusters(&mut status, bundles);
             let document = document::Status::from(&status);
             let text = match arguments.output.format {
-                // One document a line, so that a reader knows where each ends.
+                // One document per line, so that a script can split the stream.
                 Format::Json => serde_json::to_string(&document)? + "\n",
                 Format::Yaml => format!("---\n{}", output::yaml(&document)?),
                 Format::Table | Format::Wide => {
-                    let tables = |look| match nothing(&status, &arguments.clusters, bundles) {
-                        Some(words) => words + "\n",
-                        None => tables(&status, look),
+                    let tables = |display| match no_match_message(&status, &arguments.clusters, bundles) {
+                        Some(message) => message + "\n",
+                        None => tables(&status, display),
                     };
-                    screen.draw(&arguments.output.text(&document, tables, Look::of_stdout())?)?;
+                    screen.draw(&arguments.output.text(&document, tables, Look::for_stdout())?)?;
                     continue;
                 }
             };
@@ -120,145 +114,118 @@ async fn watch(mut client: Client, arguments: &Arguments, bundles: &[String]) ->
     }
 }
 
-/// What is wrong with the sources, then a line for each bundle in each cluster.
+/// Formats warnings about the hub and the sources, then one row per bundle and cluster.
 #[must_use]
-pub fn tables(status: &Status, look: Look) -> String {
-    let mut text = status.recovery.map(recovery).unwrap_or_default();
-    text.extend(status.sources.iter().map(troubles));
+pub fn tables(status: &StatusResponse, display: Look) -> String {
+    let mut text = status.recovery.as_ref().map(recovery_warning).unwrap_or_default();
+    text.extend(status.sources.iter().map(source_warnings));
     if !text.is_empty() {
         text.push('\n');
     }
     if status.clusters.is_empty() {
         text.push_str(
-            "No cluster is known yet. Declare one in Git, or make a token with `drover cluster join-token`.\n",
+            "No clusters yet. Declare one in Git, or create a join token with `drover cluster join-token`.\n",
         );
         return text;
     }
-    text + &table(status, look).text(look)
+    text + &table(status, display).text(display)
 }
 
-fn table(status: &Status, look: Look) -> Table {
-    let mut rows: Vec<(ranking::Rank, &Cluster, Option<&Bundle>)> = Vec::new();
+fn table(status: &StatusResponse, display: Look) -> Table {
+    let mut rows: Vec<(Rank, &Cluster, Option<&Bundle>)> = Vec::new();
     for cluster in &status.clusters {
         if cluster.bundles.is_empty() {
-            rows.push((ranking::of_cluster(cluster), cluster, None));
+            rows.push((ranking::cluster_rank(cluster), cluster, None));
         }
-        let of_bundle = |bundle| (ranking::of_bundle(bundle, cluster.connected), cluster, Some(bundle));
-        rows.extend(cluster.bundles.iter().map(of_bundle));
+        let ranked = |bundle| (ranking::bundle_rank(bundle, cluster.connected), cluster, Some(bundle));
+        rows.extend(cluster.bundles.iter().map(ranked));
     }
-    // The sort is stable, so within a rank the order by name stays.
+    // The sort is stable, so rows of equal rank stay sorted by name.
     rows.sort_by_key(|(rank, ..)| *rank);
-    let mut table = Table::new(match look.is_wide {
-        true => {
-            &["CLUSTER", "BUNDLE", "COMMIT", "SYNC", "HEALTH", "AGE", "GENERATION", "VARIANT", "OBJECTS", "WHY"][..]
-        }
-        false => &["CLUSTER", "BUNDLE", "COMMIT", "SYNC", "HEALTH", "AGE", "WHY"][..],
-    });
+    let mut heading = vec!["CLUSTER", "BUNDLE", "COMMIT", "SYNC", "HEALTH", "AGE"];
+    if display.is_wide {
+        heading.extend(["GENERATION", "VARIANT", "OBJECTS"]);
+    }
+    heading.push("REASON");
+    let mut table = Table::new(&heading);
     for (rank, cluster, bundle) in rows {
         table.push(match bundle {
-            Some(bundle) => row(rank, cluster, bundle, look),
-            None => empty_row(cluster, look),
+            Some(bundle) => bundle_row(rank, cluster, bundle, display),
+            None => empty_cluster_row(cluster, display),
         });
     }
     table
 }
 
-fn row(rank: ranking::Rank, cluster: &Cluster, bundle: &Bundle, look: Look) -> Vec<Cell> {
+fn bundle_row(rank: Rank, cluster: &Cluster, bundle: &Bundle, display: Look) -> Vec<Cell> {
     let mut row = vec![
         Cell::from(&cluster.cluster),
         Cell::from(&bundle.bundle),
-        Cell::or_dash(bundle.commit.as_deref().map(short)),
+        Cell::or_dash(Some(short(&bundle.commit))),
         Cell::new(&bundle.sync, tone(&bundle.sync)),
         Cell::new(&bundle.health, tone(&bundle.health)),
-        age(bundle.since_unix_millis, look),
+        Cell::age(bundle.since_unix_millis, display),
     ];
-    if look.is_wide {
+    if display.is_wide {
         row.push(Cell::from(cluster.generation.to_string()));
-        row.push(Cell::or_dash(bundle.variant.as_deref().map(short)));
+        row.push(Cell::or_dash(Some(short(&bundle.variant))));
         row.push(Cell::from(bundle.objects.to_string()));
     }
-    let why_tone = match rank {
-        ranking::Rank::Failing | ranking::Rank::Held => Tone::Bad,
-        _ => Tone::Plain,
-    };
-    row.push(Cell::new(ranking::why(bundle), why_tone));
+    let reason_tone = if matches!(rank, Rank::Failing | Rank::Held) { Tone::Bad } else { Tone::Plain };
+    row.push(Cell::new(ranking::main_reason(bundle), reason_tone));
     row
 }
 
-fn empty_row(cluster: &Cluster, look: Look) -> Vec<Cell> {
+fn empty_cluster_row(cluster: &Cluster, display: Look) -> Vec<Cell> {
     let dashes = |count| std::iter::repeat_n(Cell::or_dash(None), count);
     let mut row = vec![Cell::from(&cluster.cluster)];
     row.extend(dashes(4));
-    row.push(age(cluster.seen_unix_millis.filter(|_| !cluster.connected), look));
-    if look.is_wide {
+    row.push(if cluster.connected { Cell::or_dash(None) } else { Cell::age(cluster.seen_unix_millis, display) });
+    if display.is_wide {
         row.push(Cell::from(cluster.generation.to_string()));
         row.extend(dashes(2));
     }
-    row.push(Cell::from(match &cluster.hold {
-        Some(hold) => hold.as_str(),
-        None => "no bundle selects it",
-    }));
+    row.push(Cell::from(if cluster.hold.is_empty() { "no bundle targets this cluster" } else { &cluster.hold }));
     row
 }
 
-fn age(unix_millis: Option<u64>, look: Look) -> Cell {
-    let age = unix_millis.map(|since| time::age(since, look.now_unix_millis));
-    Cell::or_dash(age.as_deref())
-}
-
-/// Why nothing moves, and what to do.
-fn recovery(recovery: Recovery) -> String {
-    let since = utc(recovery.state_unix_millis);
-    let waits = match recovery.uncounted {
-        0 => "every cluster has said what it holds".to_owned(),
-        1 => "one cluster has not said yet what it holds".to_owned(),
-        more => format!("{more} clusters have not said yet what they hold"),
+fn recovery_warning(recovery: &Recovery) -> String {
+    let state = utc(recovery.state_unix_millis);
+    let progress = match recovery.uncounted {
+        0 => "every cluster has reported its current state".to_owned(),
+        1 => "1 cluster has not reported its current state yet".to_owned(),
+        more => format!("{more} clusters have not reported their current state yet"),
     };
     format!(
-        "hub: it came back with the state of {since}, and moves nothing; {waits}. Look at what differs, then run `drover \
-         hub resume`\n"
+        "hub: recovered from the state of {state} and is not deploying anything; {progress}. Review the differences, \
+         then run `drover hub resume`\n"
     )
 }
 
-/// What keeps a source from being read, and what is wrong in it.
-fn troubles(source: &Source) -> String {
-    let name = &source.source;
+/// One line for each fetch error, pending history rewrite and defect.
+fn source_warnings(source: &Source) -> String {
+    let (name, rewind) = (&source.source, &source.rewind_commit);
     let mut text = String::new();
-    // Writing to a string has no way to fail.
-    if let Some(error) = &source.error {
-        output::push_line(&mut text, &format!("source {name}: cannot be fetched: {error}"));
+    if !source.error.is_empty() {
+        output::push_line(&mut text, &format!("source {name}: fetch failed: {}", source.error));
     }
-    if let Some(commit) = &source.rewind_commit {
+    if !rewind.is_empty() {
         let _ = writeln!(
             text,
-            "source {name}: {} does not descend from {}; look at it, then run `drover source approve {name} --head {commit}`",
-            short(commit),
-            source.commit.as_deref().map_or("the accepted head", short),
+            "source {name}: history was rewritten: {} does not descend from {}; review it, then run `drover source \
+             approve {name} --head {rewind}`",
+            short(rewind),
+            if source.commit.is_empty() { "the accepted head" } else { short(&source.commit) },
         );
     }
     for defect in source.defects.iter().filter(|defect| !defect.note) {
-        output::push_line(
-            &mut text,
-            &format!("source {name}: {}", defect_line(&defect.file, defect.line, &defect.message)),
-        );
+        output::push_line(&mut text, &format!("source {name}: {}", describe_defect(defect)));
     }
     if source.defects_more > 0 {
-        let _ =
-            writeln!(text, "source {name}: and {} more; `drover lint` in a checkout lists them", source.defects_more);
+        let more = output::count(source.defects_more, "more defect");
+        let _ = writeln!(text, "source {name}: and {more}; run `drover lint` in a checkout to list all");
     }
     text
-}
-
-/// `file:line: message`, as editors understand it.
-#[must_use]
-pub fn defect_line(file: &str, line: Option<u32>, message: &str) -> String {
-    let file = proto_model::printable::line(file);
-    // The caller may have coloured part of the message.
-    let message = output::sanitize(message, true).replace('\n', " ");
-    match line {
-        Some(line) => format!("{file}:{line}: {message}"),
-        None => format!("{file}: {message}"),
-    }
 }
 
 #[cfg(test)]
@@ -266,14 +233,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_asked_for_and_is_not_there_is_named() {
-        let words = |clusters: &[&str], bundles: &[&str]| {
+    fn empty_result_names_the_filters() {
+        let message = |clusters: &[&str], bundles: &[&str]| {
             let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-            nothing(&Status::default(), &owned(clusters), &owned(bundles)).unwrap_or_default()
+            no_match_message(&StatusResponse::default(), &owned(clusters), &owned(bundles)).unwrap_or_default()
         };
-        assert_eq!(words(&[], &[]), "");
-        assert_eq!(words(&["a", "b"], &[]), "a and b left the fleet");
-        assert_eq!(words(&[], &["main/x"]), "no cluster runs main/x or should");
-        assert_eq!(words(&["a"], &["main/x", "main/y"]), "none of these clusters runs main/x or main/y or should");
+        assert_eq!(message(&[], &[]), "");
+        assert_eq!(message(&["a", "b"], &[]), "a and b left the fleet");
+        assert_eq!(message(&[], &["main/x"]), "no cluster runs or is targeted by main/x");
+        assert_eq!(
+            message(&["a"], &["main/x", "main/y"]),
+            "none of these clusters runs or is targeted by main/x or main/y"
+        );
     }
 }

@@ -8,8 +8,8 @@ use proto_wire::control as wire;
 use proto_wire::control::execute_request::Command;
 
 use crate::client::Client;
-use crate::output::{self, Output, document, time};
-use crate::programs::full_bundle;
+use crate::fleet::qualify_bundle;
+use crate::output::{Output, time};
 
 #[derive(clap::Args)]
 pub struct Suspend {
@@ -18,8 +18,8 @@ pub struct Suspend {
     /// Bundle, as SOURCE/NAME, or NAME for the source "main" [default: the whole cluster]
     bundle: Option<String>,
     /// How long to suspend, such as 30m, 2h or 1d; at most 30 days
-    #[arg(long = "for", value_name = "DURATION", value_parser = time::parse_span)]
-    span: Duration,
+    #[arg(long = "for", value_name = "DURATION", value_parser = time::parse_duration)]
+    duration: Duration,
     /// Reason to record in the audit log and show in the cluster's status
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
@@ -41,22 +41,22 @@ pub struct Resume {
 }
 
 pub async fn suspend(client: Client, arguments: Suspend) -> Result<ExitCode> {
-    let Suspend { cluster, bundle, span, reason, output } = arguments;
-    let command = wire::Suspend { cluster, bundle: full(bundle.as_deref()), span_secs: span.as_secs() };
+    let Suspend { cluster, bundle, duration, reason, output } = arguments;
+    let command = wire::Suspend { cluster, bundle: qualify(bundle.as_deref()), span_secs: duration.as_secs() };
     send(client, Command::Suspend(command), &reason, output).await
 }
 
 pub async fn resume(client: Client, arguments: Resume) -> Result<ExitCode> {
     let Resume { cluster, bundle, reason, output } = arguments;
-    let command = wire::Resume { cluster, bundle: full(bundle.as_deref()) };
+    let command = wire::Resume { cluster, bundle: qualify(bundle.as_deref()) };
     send(client, Command::Resume(command), &reason, output).await
 }
 
-fn full(bundle: Option<&str>) -> String {
-    bundle.map(full_bundle).unwrap_or_default()
+fn qualify(bundle: Option<&str>) -> String {
+    bundle.map(qualify_bundle).unwrap_or_default()
 }
 
 async fn send(mut client: Client, command: Command, reason: &str, output: Output) -> Result<ExitCode> {
-    let answer = client.execute(command, reason).await?;
-    output::done(output, document::Done { applied_index: answer.applied_index, message: answer.message })
+    let response = client.execute(command, reason).await?;
+    output.show_result(response)
 }

@@ -11,11 +11,11 @@ use proto_wire::control::execute_request::Command;
 use proto_wire::control::{BackupPart, ResumeHub};
 use tokio_stream::StreamExt;
 
-use super::made::{self, Made};
+use super::bootstrap::{self, CreatedHub};
 use crate::client::Client;
 use crate::output::record::HubRestored;
 use crate::output::time::rfc3339;
-use crate::output::{self, Output, document};
+use crate::output::{self, Output};
 use crate::programs::Program;
 
 #[derive(clap::Args)]
@@ -34,7 +34,7 @@ pub struct Restore {
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
-    place: made::Place,
+    location: bootstrap::Location,
     #[command(flatten)]
     output: Output,
 }
@@ -54,8 +54,8 @@ pub async fn backup(mut client: Client, arguments: Backup) -> Result<ExitCode> {
     let bytes = if arguments.file.as_os_str() == "-" {
         write(parts, io::stdout().lock()).await?
     } else {
-        let (target, partial) = (&arguments.file, beside(&arguments.file));
-        let file = private(&partial).with_context(|| format!("cannot write {}", partial.display()))?;
+        let (target, partial) = (&arguments.file, partial_path(&arguments.file));
+        let file = create_private(&partial).with_context(|| format!("cannot write {}", partial.display()))?;
         let written = match write(parts, &file).await {
             Ok(bytes) => {
                 let saved = file.sync_all().and_then(|()| std::fs::rename(&partial, target));
@@ -69,7 +69,7 @@ pub async fn backup(mut client: Client, arguments: Backup) -> Result<ExitCode> {
         }
         written?
     };
-    output::tell(&format!(
+    output::write_stderr(&format!(
         "Wrote {} KiB. The backup contains the hub's private keys and every Secret it deploys; store it securely.",
         bytes.div_ceil(1024)
     ));
@@ -79,7 +79,7 @@ pub async fn backup(mut client: Client, arguments: Backup) -> Result<ExitCode> {
 async fn write(mut parts: tonic::Streaming<BackupPart>, mut out: impl Write) -> Result<usize> {
     let mut bytes = 0;
     while let Some(part) = parts.next().await {
-        let data = part.map_err(|status| crate::error::Error::of_answer(&status))?.data;
+        let data = part.map_err(|status| crate::error::Error::from_status(&status))?.data;
         bytes += data.len();
         out.write_all(&data).context("cannot write the backup")?;
     }
@@ -87,41 +87,43 @@ async fn write(mut parts: tonic::Streaming<BackupPart>, mut out: impl Write) -> 
     Ok(bytes)
 }
 
-fn beside(file: &Path) -> PathBuf {
+fn partial_path(file: &Path) -> PathBuf {
     let mut name = file.file_name().unwrap_or_default().to_owned();
     name.push(".new");
     file.with_file_name(name)
 }
 
-fn private(path: &Path) -> io::Result<File> {
+fn create_private(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(path)
 }
 
 /// Creates a hub from a backup by running `drover-hub restore`.
 pub fn restore(arguments: &Restore, context: Option<PathBuf>) -> Result<ExitCode> {
-    let Some(Made { answer, dir, context }) = arguments.place.make("restore", Some(&arguments.file), context)? else {
+    let Some(CreatedHub { response, dir, context }) =
+        arguments.location.create("restore", Some(&arguments.file), context)?
+    else {
         return Ok(ExitCode::FAILURE);
     };
     let restored = HubRestored {
-        hub_id: answer["hub_id"].as_str().unwrap_or_default().to_owned(),
+        hub_id: response["hub_id"].as_str().unwrap_or_default().to_owned(),
         context,
-        state: rfc3339(answer["state_unix_millis"].as_u64().unwrap_or_default()),
-        clusters: answer["clusters"].as_u64().unwrap_or_default(),
+        state: rfc3339(response["state_unix_millis"].as_u64().unwrap_or_default()),
+        clusters: response["clusters"].as_u64().unwrap_or_default(),
     };
     let (hub_id, state, clusters) = (&restored.hub_id, restored.state.as_deref().unwrap_or("-"), restored.clusters);
     arguments.output.show(&restored, |_| {
         format!("restored hub {hub_id} in {dir} with {clusters} clusters, from the state of {state}\n")
     })?;
     let name = Program::Hub.name();
-    output::tell(&format!(
+    output::write_stderr(&format!(
         "Next: run `{name} run --dir {dir} --listen ADDRESS:PORT` with the hub's previous arguments. The hub \
-             collects the current state of each cluster and deploys nothing until you run `drover hub resume`."
+         collects the current state of each cluster and deploys nothing until you run `drover hub resume`."
     ));
     Ok(ExitCode::SUCCESS)
 }
 
 /// Takes a restored or recovered hub out of recovery mode.
 pub async fn resume(mut client: Client, arguments: Resume) -> Result<ExitCode> {
-    let answer = client.execute(Command::ResumeHub(ResumeHub {}), &arguments.reason).await?;
-    output::done(arguments.output, document::Done { applied_index: answer.applied_index, message: answer.message })
+    let response = client.execute(Command::ResumeHub(ResumeHub {}), &arguments.reason).await?;
+    arguments.output.show_result(response)
 }

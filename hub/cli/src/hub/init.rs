@@ -5,27 +5,28 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 
-use super::made::{Made, Place};
+use super::bootstrap::{CreatedHub, Location};
 use crate::output::{self, Output, document};
 use crate::programs::Program;
 
 #[derive(clap::Args)]
 pub struct Arguments {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     #[command(flatten)]
     output: Output,
 }
 
 pub fn run(arguments: &Arguments, context: Option<PathBuf>) -> Result<ExitCode> {
-    let Some(Made { answer, dir, context }) = arguments.place.make("init", None, context)? else {
+    let Some(CreatedHub { response, dir, context }) = arguments.location.create("init", None, context)? else {
         return Ok(ExitCode::FAILURE);
     };
-    let created = document::HubMade { hub_id: answer["hub_id"].as_str().unwrap_or_default().to_owned(), context };
+    let created =
+        document::HubInitialized { hub_id: response["hub_id"].as_str().unwrap_or_default().to_owned(), context };
     arguments.output.show(&created, |_| {
         format!("created hub {} in {dir}\nwrote the admin context to {}\n", created.hub_id, created.context)
     })?;
     let name = Program::Hub.name();
-    output::tell(&format!("Next: {name} run --dir {dir} --listen ADDRESS:PORT --source URL|PATH"));
+    output::write_stderr(&format!("Next: {name} run --dir {dir} --listen ADDRESS:PORT --source URL|PATH"));
     Ok(ExitCode::SUCCESS)
 }

@@ -1,8 +1,8 @@
 //! `drover hub`: creates, backs up and restores a hub, and manages its replicas.
 
 pub mod backup;
+mod bootstrap;
 pub mod init;
-mod made;
 pub mod replicas;
 
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use crate::client::Client;
 use crate::context::Context;
 
 #[derive(Subcommand)]
-pub enum Verb {
+pub enum Action {
     /// Create a hub: its id, its keys and the first admin context
     Init(init::Arguments),
     /// Show the hub's replicas, the leader and replication lag
@@ -34,15 +34,15 @@ pub enum Verb {
     Resume(backup::Resume),
 }
 
-pub async fn run(verb: Verb, context: Option<PathBuf>) -> Result<ExitCode> {
+pub async fn run(action: Action, context: Option<PathBuf>) -> Result<ExitCode> {
     let client = || Ok::<_, anyhow::Error>(Client::new(Context::load(context.as_deref())?));
-    match verb {
-        Verb::Init(arguments) => init::run(&arguments, context),
-        Verb::Status(arguments) => replicas::status(client()?, arguments).await,
-        Verb::Add(arguments) => replicas::add(client()?, arguments).await,
-        Verb::Remove(arguments) => replicas::remove(client()?, arguments).await,
-        Verb::Backup(arguments) => backup::backup(client()?, arguments).await,
-        Verb::Restore(arguments) => backup::restore(&arguments, context),
-        Verb::Resume(arguments) => backup::resume(client()?, arguments).await,
+    match action {
+        Action::Init(arguments) => init::run(&arguments, context),
+        Action::Status(arguments) => replicas::status(client()?, arguments).await,
+        Action::Add(arguments) => replicas::add(client()?, arguments).await,
+        Action::Remove(arguments) => replicas::remove(client()?, arguments).await,
+        Action::Backup(arguments) => backup::backup(client()?, arguments).await,
+        Action::Restore(arguments) => backup::restore(&arguments, context),
+        Action::Resume(arguments) => backup::resume(client()?, arguments).await,
     }
 }

@@ -11,7 +11,7 @@ use proto_wire::control::{AddReplica, GetReplicas, RemoveReplica};
 use crate::client::Client;
 use crate::output::record::{Replica, Replicas};
 use crate::output::table::{Cell, Table, Tone};
-use crate::output::time::parse_span;
+use crate::output::time::parse_duration;
 use crate::output::{self, Output, document};
 use crate::programs::Program;
 
@@ -24,7 +24,7 @@ pub struct Status {
 #[derive(clap::Args)]
 pub struct Add {
     /// How long the token is valid
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_span)]
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
     ttl: Duration,
     /// Reason to record in the audit log
     #[arg(long, default_value = "", hide_default_value = true)]
@@ -52,11 +52,12 @@ fn parse_id(text: &str) -> Result<u64> {
 
 /// Lists the replicas. Exits 1 if one is unreachable or there is no leader.
 pub async fn status(mut client: Client, arguments: Status) -> Result<ExitCode> {
-    let answer = client.get(What::Replicas(GetReplicas {})).await?;
-    let replicas: Vec<Replica> = answer.replicas.into_iter().map(Replica::from).collect();
-    let is_healthy = replicas.iter().all(|replica| replica.answers) && replicas.iter().any(|one| one.role == "leader");
-    let document = Replicas { applied_index: answer.applied_index, replicas };
-    arguments.output.show(&document, |look| table(&document.replicas).text(look))?;
+    let response = client.get(What::Replicas(GetReplicas {})).await?;
+    let replicas: Vec<Replica> = response.replicas.into_iter().map(Replica::from).collect();
+    let is_healthy =
+        replicas.iter().all(|replica| replica.answers) && replicas.iter().any(|replica| replica.role == "leader");
+    let document = Replicas { applied_index: response.applied_index, replicas };
+    arguments.output.show(&document, |display| table(&document.replicas).text(display))?;
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -84,21 +85,21 @@ pub fn table(replicas: &[Replica]) -> Table {
 /// Creates a replica token and prints it to stdout. Usage instructions go to stderr.
 pub async fn add(mut client: Client, arguments: Add) -> Result<ExitCode> {
     let command = AddReplica { ttl_secs: arguments.ttl.as_secs() };
-    let answer = client.execute(Command::AddReplica(command), &arguments.reason).await?;
-    let document = document::ReplicaToken { applied_index: answer.applied_index, token: answer.token };
+    let response = client.execute(Command::AddReplica(command), &arguments.reason).await?;
+    let document = document::ReplicaToken { applied_index: response.applied_index, token: response.token };
     arguments.output.show(&document, |_| format!("{}\n", document.token))?;
     let name = Program::Hub.name();
-    output::tell(&format!(
+    output::write_stderr(&format!(
         "The token is shown only once and gives access to the hub's private keys, so keep it secret. On the new \
-        machine, run:\n  \
-        {name} join --dir DIR --advertise HOST:PORT --token TOKEN\n  \
-        {name} run --dir DIR --listen ADDRESS:PORT  # plus the arguments that the other replicas use"
+         machine, run:\n  \
+         {name} join --dir DIR --advertise HOST:PORT --token TOKEN\n  \
+         {name} run --dir DIR --listen ADDRESS:PORT  # plus the arguments that the other replicas use"
     ));
     Ok(ExitCode::SUCCESS)
 }
 
 pub async fn remove(mut client: Client, arguments: Remove) -> Result<ExitCode> {
     let command = RemoveReplica { replica: arguments.replica };
-    let answer = client.execute(Command::RemoveReplica(command), &arguments.reason).await?;
-    output::done(arguments.output, document::Done { applied_index: answer.applied_index, message: answer.message })
+    let response = client.execute(Command::RemoveReplica(command), &arguments.reason).await?;
+    arguments.output.show_result(response)
 }

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::time::rfc3339;
-use crate::view;
+use super::{non_empty, non_zero};
 
 /// A variable's value and where it is set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -58,15 +58,15 @@ pub struct Suspension {
     pub message: String,
 }
 
-impl From<&view::Suspension> for Suspension {
-    fn from(one: &view::Suspension) -> Self {
+impl From<&wire::Suspension> for Suspension {
+    fn from(suspension: &wire::Suspension) -> Self {
         Self {
-            at: if one.at_hub { "hub" } else { "cluster" }.into(),
-            whole_cluster: one.whole_cluster,
-            until: one.until_unix_millis.and_then(rfc3339),
-            by: one.by.clone(),
-            reason: one.reason.clone(),
-            message: one.message.clone(),
+            at: if suspension.at_hub { "hub" } else { "cluster" }.into(),
+            whole_cluster: suspension.whole_cluster,
+            until: rfc3339(suspension.until_unix_millis),
+            by: non_empty(&suspension.by),
+            reason: non_empty(&suspension.reason),
+            message: suspension.message.clone(),
         }
     }
 }
@@ -117,38 +117,38 @@ pub struct DiffField {
     pub bound: Option<String>,
 }
 
-impl From<&view::Variable> for Variable {
-    fn from(variable: &view::Variable) -> Self {
-        let first = variable.values.first();
+impl From<&wire::VariableOrigin> for Variable {
+    fn from(variable: &wire::VariableOrigin) -> Self {
         Self {
             bundle: variable.bundle.clone(),
             name: variable.name.clone(),
-            value: first.map(|one| one.value.clone()),
-            origin: first.map(|one| one.origin.clone()),
-            file: first.and_then(|one| one.file.clone()),
-            line: first.and_then(|one| one.line),
-            overridden: variable.values.iter().skip(1).map(VariableValue::from).collect(),
+            value: (!variable.missing).then(|| variable.value.clone()),
+            origin: (!variable.missing).then(|| variable.origin.clone()),
+            file: non_empty(&variable.file),
+            line: non_zero(variable.line),
+            overridden: variable.overridden.iter().map(VariableValue::from).collect(),
         }
     }
 }
 
-impl From<&view::Given> for VariableValue {
-    fn from(given: &view::Given) -> Self {
-        Self { value: given.value.clone(), origin: given.origin.clone(), file: given.file.clone(), line: given.line }
+impl From<&wire::VariableValue> for VariableValue {
+    fn from(hidden: &wire::VariableValue) -> Self {
+        let (file, line) = (non_empty(&hidden.file), non_zero(hidden.line));
+        Self { value: hidden.value.clone(), origin: hidden.origin.clone(), file, line }
     }
 }
 
 impl Diff {
     #[must_use]
-    pub fn of(cluster: String, bundle: String, answer: wire::DiffResponse) -> Self {
+    pub fn new(cluster: String, bundle: String, response: wire::DiffResponse) -> Self {
         Self {
             cluster,
             bundle,
-            generation: answer.generation,
-            variant: Some(answer.variant).filter(|variant| !variant.is_empty()),
-            objects: answer.objects.into_iter().map(DiffObject::from).collect(),
-            same: answer.same,
-            unseen: answer.unseen,
+            generation: response.generation,
+            variant: non_empty(&response.variant),
+            objects: response.objects.into_iter().map(DiffObject::from).collect(),
+            same: response.same,
+            unseen: response.unseen,
         }
     }
 }
@@ -163,13 +163,13 @@ impl From<wire::ObjectDiff> for DiffObject {
             // A newer hub may send a kind that this version does not know.
             Kind::Unknown | Kind::Unspecified => "unknown",
         };
-        let field = |one: wire::FieldDiff| DiffField { pointer: one.pointer, live: one.live, bound: one.bound };
+        let field = |diff: wire::FieldDiff| DiffField { pointer: diff.pointer, live: diff.live, bound: diff.bound };
         Self {
             object: diff.object,
             change: change.into(),
             fields: diff.fields.into_iter().map(field).collect(),
             fields_more: diff.fields_more,
-            message: Some(diff.message).filter(|message| !message.is_empty()),
+            message: non_empty(&diff.message),
         }
     }
 }

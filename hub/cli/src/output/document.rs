@@ -3,13 +3,14 @@
 //! They are a public API: docs/schemas/cli is generated from these types, and fields may be added but never renamed or
 //! removed. Absent values are `null`, and times are RFC 3339 in UTC.
 
+use proto_wire::control as wire;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::detail::{Suspension, Variable};
 use super::record::Recovery;
 use super::time::rfc3339;
-use crate::view;
+use super::{non_empty, non_zero};
 
 /// Output of `drover status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -313,7 +314,7 @@ pub struct ReplicaToken {
 
 /// Output of `drover hub init`.
 #[derive(Debug, Serialize, JsonSchema)]
-pub struct HubMade {
+pub struct HubInitialized {
     /// Hub id, 32 hexadecimal digits.
     pub hub_id: String,
     /// Path of the first admin's context file.
@@ -331,8 +332,8 @@ pub struct Lint {
     pub defects: Vec<SourceDefect>,
 }
 
-impl From<&view::Status> for Status {
-    fn from(status: &view::Status) -> Self {
+impl From<&wire::StatusResponse> for Status {
+    fn from(status: &wire::StatusResponse) -> Self {
         Self {
             applied_index: status.applied_index,
             sources: status.sources.iter().map(StatusSource::from).collect(),
@@ -342,42 +343,42 @@ impl From<&view::Status> for Status {
     }
 }
 
-impl From<&view::Source> for StatusSource {
-    fn from(source: &view::Source) -> Self {
-        let defect = |defect: &view::Defect| Defect {
+impl From<&wire::Source> for StatusSource {
+    fn from(source: &wire::Source) -> Self {
+        let defect = |defect: &wire::Defect| Defect {
             file: defect.file.clone(),
-            line: defect.line,
+            line: non_zero(defect.line),
             message: defect.message.clone(),
         };
         Self {
             source: source.source.clone(),
-            commit: source.commit.clone(),
+            commit: non_empty(&source.commit),
             defects: source.defects.iter().filter(|defect| !defect.note).map(defect).collect(),
             defects_more: source.defects_more,
-            error: source.error.clone(),
-            rewind_commit: source.rewind_commit.clone(),
+            error: non_empty(&source.error),
+            rewind_commit: non_empty(&source.rewind_commit),
         }
     }
 }
 
-impl From<&view::Cluster> for StatusCluster {
-    fn from(cluster: &view::Cluster) -> Self {
+impl From<&wire::Cluster> for StatusCluster {
+    fn from(cluster: &wire::Cluster) -> Self {
         Self {
             cluster: cluster.cluster.clone(),
             connected: cluster.connected,
             generation: cluster.generation,
             bundles: cluster.bundles.iter().map(StatusBundle::from).collect(),
-            hold: cluster.hold.clone(),
+            hold: non_empty(&cluster.hold),
         }
     }
 }
 
-impl From<&view::Bundle> for StatusBundle {
-    fn from(bundle: &view::Bundle) -> Self {
+impl From<&wire::Bundle> for StatusBundle {
+    fn from(bundle: &wire::Bundle) -> Self {
         Self {
             bundle: bundle.bundle.clone(),
-            commit: bundle.commit.clone(),
-            variant: bundle.variant.clone(),
+            commit: non_empty(&bundle.commit),
+            variant: non_empty(&bundle.variant),
             sync: bundle.sync.clone(),
             health: bundle.health.clone(),
             drifted: bundle.drifted,
@@ -385,22 +386,22 @@ impl From<&view::Bundle> for StatusBundle {
             suspensions: bundle.suspensions.iter().map(Suspension::from).collect(),
             hold: bundle.hold.as_ref().map(Hold::from),
             objects: bundle.objects,
-            since: bundle.since_unix_millis.and_then(rfc3339),
+            since: rfc3339(bundle.since_unix_millis),
         }
     }
 }
 
-impl From<&view::Hold> for Hold {
-    fn from(hold: &view::Hold) -> Self {
+impl From<&wire::Hold> for Hold {
+    fn from(hold: &wire::Hold) -> Self {
         Self {
             kind: hold.kind.clone(),
-            since: hold.since_unix_millis.and_then(rfc3339),
-            until: hold.until_unix_millis.and_then(rfc3339),
-            by: hold.by.clone(),
-            wave: hold.wave.clone(),
-            behind: hold.behind.clone(),
-            slots: hold.slots,
-            bundle: hold.bundle.clone(),
+            since: rfc3339(hold.since_unix_millis),
+            until: rfc3339(hold.until_unix_millis),
+            by: non_empty(&hold.by),
+            wave: non_empty(&hold.wave),
+            behind: non_empty(&hold.behind),
+            slots: non_zero(hold.slots),
+            bundle: non_empty(&hold.bundle),
             message: hold.message.clone(),
             objects: hold.objects.clone(),
             objects_total: hold.objects_total,
@@ -408,13 +409,13 @@ impl From<&view::Hold> for Hold {
     }
 }
 
-impl From<&view::Cluster> for Cluster {
-    fn from(cluster: &view::Cluster) -> Self {
+impl From<&wire::Cluster> for Cluster {
+    fn from(cluster: &wire::Cluster) -> Self {
         Self {
             cluster: cluster.cluster.clone(),
             connected: cluster.connected,
-            seen: cluster.seen_unix_millis.and_then(rfc3339),
-            version: cluster.version.clone(),
+            seen: rfc3339(cluster.seen_unix_millis),
+            version: non_empty(&cluster.version),
             declared: cluster.declared,
             revoked: cluster.revoked,
             labels: cluster.labels.clone(),
@@ -422,17 +423,17 @@ impl From<&view::Cluster> for Cluster {
             acked_generation: cluster.acked_generation,
             incarnation: cluster.incarnation,
             sent_delta_bytes: cluster.sent_delta_bytes,
-            hold: cluster.hold.clone(),
+            hold: non_empty(&cluster.hold),
             leaving: cluster.leaving,
         }
     }
 }
 
-impl From<&view::BundleSummary> for BundleSummary {
-    fn from(bundle: &view::BundleSummary) -> Self {
+impl From<&wire::BundleSummary> for BundleSummary {
+    fn from(bundle: &wire::BundleSummary) -> Self {
         Self {
             bundle: bundle.bundle.clone(),
-            commit: bundle.commit.clone(),
+            commit: non_empty(&bundle.commit),
             path: bundle.path.clone(),
             clusters: bundle.clusters,
             current: bundle.current,
@@ -444,49 +445,51 @@ impl From<&view::BundleSummary> for BundleSummary {
     }
 }
 
-impl From<&view::Source> for Source {
-    fn from(source: &view::Source) -> Self {
+impl From<&wire::Source> for Source {
+    fn from(source: &wire::Source) -> Self {
         Self {
             source: source.source.clone(),
             url: source.url.clone(),
-            reference: source.reference.clone(),
+            reference: source.r#ref.clone(),
             path: source.path.clone(),
-            commit: source.commit.clone(),
-            fetched: source.fetched_unix_millis.and_then(rfc3339),
-            error: source.error.clone(),
-            rewind_commit: source.rewind_commit.clone(),
+            commit: non_empty(&source.commit),
+            fetched: rfc3339(source.fetched_unix_millis),
+            error: non_empty(&source.error),
+            rewind_commit: non_empty(&source.rewind_commit),
             defects: source.defects.iter().map(SourceDefect::from).collect(),
             defects_more: source.defects_more,
         }
     }
 }
 
-impl From<&view::Defect> for SourceDefect {
-    fn from(defect: &view::Defect) -> Self {
+impl From<&wire::Defect> for SourceDefect {
+    fn from(defect: &wire::Defect) -> Self {
         Self {
             file: defect.file.clone(),
-            line: defect.line,
+            line: non_zero(defect.line),
             message: defect.message.clone(),
-            bundle: defect.bundle.clone(),
+            bundle: non_empty(&defect.bundle),
             note: defect.note,
         }
     }
 }
 
-impl From<&view::Bundle> for ExplainBundle {
-    fn from(bundle: &view::Bundle) -> Self {
+impl ExplainBundle {
+    /// `notes` may cover several bundles; only the ones for this bundle are kept.
+    #[must_use]
+    pub fn new(bundle: &wire::Bundle, notes: &[wire::Defect]) -> Self {
         Self {
             status: bundle.into(),
-            goal_variant: bundle.goal_variant.clone(),
+            goal_variant: non_empty(&bundle.goal_variant),
             problems: bundle.problems.iter().map(Problem::from).collect(),
             problems_more: bundle.problems_more,
-            notes: bundle.notes.iter().map(SourceDefect::from).collect(),
+            notes: notes.iter().filter(|note| note.bundle == bundle.bundle).map(SourceDefect::from).collect(),
         }
     }
 }
 
-impl From<&view::Problem> for Problem {
-    fn from(problem: &view::Problem) -> Self {
-        Self { object: problem.object.clone(), is_final: problem.is_final, message: problem.message.clone() }
+impl From<&wire::Problem> for Problem {
+    fn from(problem: &wire::Problem) -> Self {
+        Self { object: non_empty(&problem.object), is_final: problem.r#final, message: problem.message.clone() }
     }
 }

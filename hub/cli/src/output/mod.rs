@@ -8,6 +8,7 @@ pub mod document;
 pub mod plan;
 pub mod ranking;
 pub mod record;
+pub mod reword;
 pub mod rollout;
 pub mod screen;
 pub mod table;
@@ -20,6 +21,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::ValueEnum;
 use proto_model::printable;
+use proto_wire::control::{Defect, ExecuteResponse, Problem};
 use serde::Serialize;
 
 use table::{Look, Tone};
@@ -46,23 +48,35 @@ pub struct Output {
 impl Output {
     /// Writes `tables` or `document` to stdout, depending on the format.
     pub fn show<T: Serialize>(self, document: &T, tables: impl FnOnce(Look) -> String) -> Result<()> {
-        let look = Look::of_stdout();
-        let text = self.text(document, tables, look)?;
+        let display = Look::for_stdout();
+        let text = self.text(document, tables, display)?;
         match self.format {
             Format::Table | Format::Wide => write(&text)?,
             Format::Json | Format::Yaml => write_data(&text)?,
         }
-        if self.format == Format::Table && look.width.is_some() && text.contains(table::CUT) {
-            tell("Output was truncated to the terminal width; use -o wide to see all of it.");
+        if self.format == Format::Table && display.width.is_some() && text.contains(table::ELLIPSIS) {
+            write_stderr("Output was truncated to the terminal width; use -o wide to see all of it.");
         }
         Ok(())
     }
 
-    pub fn text<T: Serialize>(self, document: &T, tables: impl FnOnce(Look) -> String, look: Look) -> Result<String> {
+    /// Prints the result of a command that changed the hub's state.
+    pub fn show_result(self, response: ExecuteResponse) -> Result<ExitCode> {
+        let done = document::Done { applied_index: response.applied_index, message: response.message };
+        self.show(&done, |_| reword::reword(&done.message) + "\n")?;
+        Ok(ExitCode::SUCCESS)
+    }
+
+    pub fn text<T: Serialize>(
+        self,
+        document: &T,
+        tables: impl FnOnce(Look) -> String,
+        display: Look,
+    ) -> Result<String> {
         match self.format {
-            Format::Table => Ok(tables(look)),
+            Format::Table => Ok(tables(display)),
             // Wide output is never truncated; the terminal wraps long lines.
-            Format::Wide => Ok(tables(Look { is_wide: true, width: None, ..look })),
+            Format::Wide => Ok(tables(Look { is_wide: true, width: None, ..display })),
             Format::Json => json(document),
             Format::Yaml => yaml(document),
         }
@@ -93,7 +107,7 @@ pub fn count(number: u64, noun: &str) -> String {
 
 /// Quotes a path for a POSIX shell, if necessary.
 #[must_use]
-pub fn shell_word(path: &Path) -> String {
+pub fn shell_quote(path: &Path) -> String {
     let text = path.display().to_string();
     let is_plain = |character: char| character.is_alphanumeric() || "/._-+=:@%,".contains(character);
     if !text.is_empty() && text.chars().all(is_plain) { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
@@ -121,7 +135,7 @@ pub fn push_line(text: &mut String, line: &str) {
 
 /// Writes human-readable text to stdout, sanitized.
 pub fn write(text: &str) -> Result<()> {
-    write_data(&sanitize(text, Look::of_stdout().has_colour))
+    write_data(&sanitize(text, Look::for_stdout().has_colour))
 }
 
 /// Writes JSON, YAML or already sanitized text to stdout unchanged.
@@ -131,12 +145,12 @@ pub fn write_data(text: &str) -> Result<()> {
 }
 
 /// Writes a sanitized message to stderr. Write errors are ignored, since there is nowhere to report them.
-pub fn tell(text: &str) {
+pub fn write_stderr(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{}", printable::lines(text));
 }
 
 /// Asks for confirmation on a terminal. Returns true without asking when run from a script.
-pub fn agrees(question: &str) -> Result<bool> {
+pub fn confirm(question: &str) -> Result<bool> {
     if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
         return Ok(true);
     }
@@ -148,10 +162,37 @@ pub fn agrees(question: &str) -> Result<bool> {
     Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
-/// Prints the result of a command that changed the hub's state.
-pub fn done(output: Output, done: document::Done) -> Result<ExitCode> {
-    output.show(&done, |_| format!("{}\n", done.message))?;
-    Ok(ExitCode::SUCCESS)
+/// Formats a finding as `file:line: message`, which editors can jump to.
+#[must_use]
+pub fn defect_line(file: &str, line: Option<u32>, message: &str) -> String {
+    let file = printable::line(file);
+    // The caller may have coloured part of the message.
+    let message = sanitize(message, true).replace('\n', " ");
+    match line {
+        Some(line) => format!("{file}:{line}: {message}"),
+        None => format!("{file}: {message}"),
+    }
+}
+
+/// [`defect_line`] for a defect that the hub reported.
+#[must_use]
+pub fn describe_defect(defect: &Defect) -> String {
+    defect_line(&defect.file, non_zero(defect.line), &defect.message)
+}
+
+/// A problem's message, prefixed with its object if it has one.
+pub(crate) fn problem_line(problem: &Problem) -> String {
+    if problem.object.is_empty() { problem.message.clone() } else { format!("{}: {}", problem.object, problem.message) }
+}
+
+/// Protobuf encodes an absent string as an empty one.
+pub(crate) fn non_empty(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
+}
+
+/// Protobuf encodes an absent number as 0.
+pub(crate) fn non_zero<T: Default + PartialEq>(number: T) -> Option<T> {
+    (number != T::default()).then_some(number)
 }
 
 #[cfg(test)]
@@ -161,7 +202,7 @@ mod tests {
     #[test]
     fn pluralizes_counts_and_quotes_paths() {
         assert_eq!((count(1, "object"), count(0, "object")), ("1 object".into(), "0 objects".into()));
-        assert_eq!(shell_word(Path::new("/tmp/a-b_1")), "/tmp/a-b_1");
-        assert_eq!(shell_word(Path::new("a dir/it's")), r"'a dir/it'\''s'");
+        assert_eq!(shell_quote(Path::new("/tmp/a-b_1")), "/tmp/a-b_1");
+        assert_eq!(shell_quote(Path::new("a dir/it's")), r"'a dir/it'\''s'");
     }
 }

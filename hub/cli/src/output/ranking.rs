@@ -1,27 +1,24 @@
-//! Which of many things a person should look at first.
+//! Ranks bundles and clusters by how urgently they need attention, and picks the main reason to show.
 
-use crate::view::{Bundle, Cluster};
+use proto_wire::control::{Bundle, Cluster};
 
-/// How bad something is; the worst comes first.
+/// Ordered from most to least urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rank {
-    /// Refused by the cluster, or in trouble.
+    /// Failed to apply, or Degraded.
     Failing,
-    /// Held, and somebody has to decide.
+    /// Blocked by a hold other than `offline` or `dependency`.
     Held,
-    /// Its spoke is not connected.
     Offline,
-    /// Not as in Git, or waiting for something else.
+    /// Waiting for a dependency, drifted or suspended.
     Waiting,
-    /// On its way.
-    Busy,
-    /// As it should be.
-    Fine,
+    Progressing,
+    /// Applied and Healthy on the desired variant.
+    Healthy,
 }
 
-/// The rank of a bundle in a cluster.
 #[must_use]
-pub fn of_bundle(bundle: &Bundle, is_connected: bool) -> Rank {
+pub fn bundle_rank(bundle: &Bundle, is_connected: bool) -> Rank {
     let hold = bundle.hold.as_ref().map(|hold| hold.kind.as_str());
     if bundle.sync == "Failed" || bundle.health == "Degraded" {
         Rank::Failing
@@ -32,77 +29,74 @@ pub fn of_bundle(bundle: &Bundle, is_connected: bool) -> Rank {
     } else if bundle.sync == "Waiting" || hold.is_some() || bundle.drifted || bundle.suspended {
         Rank::Waiting
     } else if bundle.sync == "Applied" && bundle.health == "Healthy" && bundle.variant == bundle.goal_variant {
-        Rank::Fine
+        Rank::Healthy
     } else {
-        Rank::Busy
+        Rank::Progressing
     }
 }
 
-/// The rank of a cluster: of its worst bundle, or of its own state.
+/// The most urgent rank among the cluster itself and its bundles.
 #[must_use]
-pub fn of_cluster(cluster: &Cluster) -> Rank {
-    let worst = cluster.bundles.iter().map(|bundle| of_bundle(bundle, cluster.connected)).min();
-    let own = if cluster.revoked || (cluster.hold.is_some() && cluster.connected) {
+pub fn cluster_rank(cluster: &Cluster) -> Rank {
+    let worst = cluster.bundles.iter().map(|bundle| bundle_rank(bundle, cluster.connected)).min();
+    let own = if cluster.revoked || (!cluster.hold.is_empty() && cluster.connected) {
         Rank::Held
     } else if cluster.connected {
-        Rank::Fine
+        Rank::Healthy
     } else {
         Rank::Offline
     };
     worst.map_or(own, |worst| worst.min(own))
 }
 
-/// In one sentence why a bundle is not as it should be; empty where it is.
+/// The main reason why a bundle needs attention, in one line; empty if there is none.
 #[must_use]
-pub fn why(bundle: &Bundle) -> String {
+pub fn main_reason(bundle: &Bundle) -> String {
     if let Some(hold) = &bundle.hold {
         return hold.message.clone();
     }
-    if let Some(one) = bundle.suspensions.first() {
-        return one.message.clone();
+    if let Some(suspension) = bundle.suspensions.first() {
+        return suspension.message.clone();
     }
     if let Some(problem) = bundle.problems.first() {
         let more = (bundle.problems.len() as u64).saturating_sub(1) + bundle.problems_more;
-        let message = match &problem.object {
-            Some(object) => format!("{object}: {}", problem.message),
-            None => problem.message.clone(),
-        };
+        let message = super::problem_line(problem);
         return if more == 0 { message } else { format!("{message} (and {more} more)") };
     }
     match (bundle.suspended, bundle.drifted) {
         (true, _) => "suspended".to_owned(),
-        (false, true) => "somebody changed an object".to_owned(),
+        (false, true) => "drifted: an object was changed outside Drover".to_owned(),
         _ => String::new(),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use proto_wire::control::Hold;
+
     use super::*;
-    use crate::view::Hold;
 
     fn bundle(sync: &str, health: &str) -> Bundle {
         Bundle { sync: sync.into(), health: health.into(), ..Bundle::default() }
     }
 
     #[test]
-    fn trouble_comes_before_silence_and_silence_before_work() {
+    fn ranks_failures_before_offline_before_progress() {
         let hold = |kind: &str| Some(Hold { kind: kind.into(), ..Hold::default() });
         let ranks = [
-            of_bundle(&bundle("Applied", "Degraded"), false),
-            of_bundle(&Bundle { hold: hold("guard"), ..bundle("Applied", "Healthy") }, true),
-            of_bundle(&Bundle { hold: hold("offline"), ..bundle("Applied", "Healthy") }, false),
-            of_bundle(&Bundle { hold: hold("dependency"), ..bundle("Waiting", "Unknown") }, true),
-            of_bundle(&bundle("Applying", "Progressing"), true),
-            of_bundle(&bundle("Applied", "Healthy"), true),
+            bundle_rank(&bundle("Applied", "Degraded"), false),
+            bundle_rank(&Bundle { hold: hold("guard"), ..bundle("Applied", "Healthy") }, true),
+            bundle_rank(&Bundle { hold: hold("offline"), ..bundle("Applied", "Healthy") }, false),
+            bundle_rank(&Bundle { hold: hold("dependency"), ..bundle("Waiting", "Unknown") }, true),
+            bundle_rank(&bundle("Applying", "Progressing"), true),
+            bundle_rank(&bundle("Applied", "Healthy"), true),
         ];
         assert!(ranks.is_sorted_by(|a, b| a < b), "{ranks:?}");
     }
 
     #[test]
-    fn what_is_assigned_and_not_the_goal_is_not_fine() {
-        let behind =
-            Bundle { variant: Some("a".into()), goal_variant: Some("b".into()), ..bundle("Applied", "Healthy") };
-        assert_eq!(of_bundle(&behind, true), Rank::Busy);
+    fn healthy_bundle_on_old_variant_is_progressing() {
+        let outdated = Bundle { variant: "a".into(), goal_variant: "b".into(), ..bundle("Applied", "Healthy") };
+        assert_eq!(bundle_rank(&outdated, true), Rank::Progressing);
     }
 }

@@ -1,11 +1,12 @@
 //! JSON documents for `drover get tokens`, `drover get audit` and `drover hub`. The compatibility rules of
 //! [`super::document`] apply.
 
+use proto_wire::control as wire;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::non_empty;
 use super::time::rfc3339;
-use crate::view;
 
 /// Output of `drover get tokens`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -38,7 +39,7 @@ pub struct Token {
 
 /// Output of `drover get audit`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct AuditTrail {
+pub struct AuditLog {
     /// Index of the last hub log entry that this output reflects.
     pub applied_index: u64,
     /// Audit log entries, oldest first.
@@ -87,8 +88,8 @@ pub struct Replica {
     pub clusters: u64,
 }
 
-impl From<proto_wire::control::Replica> for Replica {
-    fn from(replica: proto_wire::control::Replica) -> Self {
+impl From<wire::Replica> for Replica {
+    fn from(replica: wire::Replica) -> Self {
         let role = match (replica.leads, replica.votes) {
             (true, _) => "leader",
             (false, true) => "voter",
@@ -96,7 +97,7 @@ impl From<proto_wire::control::Replica> for Replica {
         };
         Self {
             replica: format!("{:016x}", replica.replica),
-            address: Some(replica.address).filter(|address| !address.is_empty()),
+            address: non_empty(&replica.address),
             role: role.to_owned(),
             answers: replica.answers,
             entry: Some(replica.applied_index).filter(|_| replica.answers),
@@ -105,8 +106,8 @@ impl From<proto_wire::control::Replica> for Replica {
     }
 }
 
-impl From<proto_wire::control::Token> for Token {
-    fn from(token: proto_wire::control::Token) -> Self {
+impl From<wire::Token> for Token {
+    fn from(token: wire::Token) -> Self {
         Self {
             id: token.id,
             names: token.names,
@@ -119,13 +120,13 @@ impl From<proto_wire::control::Token> for Token {
     }
 }
 
-impl From<proto_wire::control::Audit> for Audit {
-    fn from(entry: proto_wire::control::Audit) -> Self {
+impl From<wire::Audit> for Audit {
+    fn from(entry: wire::Audit) -> Self {
         Self {
             at: rfc3339(entry.unix_millis),
             who: entry.who,
             what: entry.what,
-            why: Some(entry.why).filter(|why| !why.is_empty()),
+            why: non_empty(&entry.why),
             unix_millis: entry.unix_millis,
         }
     }
@@ -142,8 +143,8 @@ pub struct Recovery {
     pub uncounted: u64,
 }
 
-impl From<view::Recovery> for Recovery {
-    fn from(recovery: view::Recovery) -> Self {
+impl From<wire::Recovery> for Recovery {
+    fn from(recovery: wire::Recovery) -> Self {
         let (since, state) = (rfc3339(recovery.since_unix_millis), rfc3339(recovery.state_unix_millis));
         Self { since, state, uncounted: recovery.uncounted }
     }

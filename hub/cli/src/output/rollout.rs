@@ -4,6 +4,7 @@ use proto_wire::control;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::non_empty;
 use super::time::rfc3339;
 
 /// Output of `drover rollout list`.
@@ -29,7 +30,7 @@ pub struct Rollout {
     /// One of: running, failed, paused, aborted, done.
     pub state: String,
     /// Who paused or aborted the rollout, and why; otherwise null.
-    pub said: Option<Said>,
+    pub said: Option<Attribution>,
     /// The wave that exceeded its failure budget; otherwise null.
     pub failed_wave: Option<String>,
     /// Whether this rollout is a rollback.
@@ -39,9 +40,9 @@ pub struct Rollout {
     /// The release that the bundle is pinned to; null if it follows Git.
     pub pinned: Option<String>,
     /// Who pinned the bundle, and why; otherwise null.
-    pub pinned_by: Option<Said>,
+    pub pinned_by: Option<Attribution>,
     /// Who expedited the rollout (no soak times, maintenance windows or budgets), and why; otherwise null.
-    pub expedited: Option<Said>,
+    pub expedited: Option<Attribution>,
     /// Whether the policy continues the rollout despite failures (onFailure: continue).
     pub continues: bool,
     /// Whether the hub has stopped starting updates because it may itself be the reason that many clusters are not
@@ -60,7 +61,7 @@ pub struct Rollout {
 
 /// Who took an action, and why.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct Said {
+pub struct Attribution {
     /// The name in the operator's certificate.
     pub who: String,
     /// The reason given; null if there is none.
@@ -98,16 +99,16 @@ pub struct Wave {
     /// When the wave started; null if it has not.
     pub began: Option<String>,
     /// Who approved the wave, and why; otherwise null.
-    pub approved: Option<Said>,
+    pub approved: Option<Attribution>,
     /// Up to 20 clusters that have failed, are updating or are blocking the wave.
-    pub troubles: Vec<Trouble>,
+    pub troubles: Vec<ClusterIssue>,
     /// Number of such clusters that are not listed.
     pub troubles_more: u64,
 }
 
 /// A cluster that has failed or is not healthy on the release yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct Trouble {
+pub struct ClusterIssue {
     /// Cluster name.
     pub cluster: String,
     /// True if the cluster has failed; false if its deadline has not passed yet.
@@ -124,12 +125,12 @@ pub struct History {
     /// Full bundle name, source/bundle.
     pub bundle: String,
     /// Rollouts, newest first. The first is the current one.
-    pub rollouts: Vec<Past>,
+    pub rollouts: Vec<PastRollout>,
 }
 
 /// Summary of a current or past rollout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct Past {
+pub struct PastRollout {
     /// Increases by one with each rollout of the bundle.
     pub number: u64,
     /// SHA-256 of the release, in hexadecimal.
@@ -141,7 +142,7 @@ pub struct Past {
     /// One of: running, superseded, failed, paused, aborted, done.
     pub state: String,
     /// Who paused or aborted the rollout, and why; otherwise null.
-    pub said: Option<Said>,
+    pub said: Option<Attribution>,
     /// When the rollout finished or was replaced; null while it is in progress.
     pub ended: Option<String>,
     /// Number of clusters that it updated.
@@ -149,7 +150,7 @@ pub struct Past {
     /// The waves that started.
     pub waves: Vec<PastWave>,
     /// Up to 50 clusters that failed.
-    pub failed: Vec<Trouble>,
+    pub failed: Vec<ClusterIssue>,
     /// Number of failed clusters that are not listed.
     pub failed_more: u64,
     /// Start of the first wave, for relative times in the table.
@@ -167,7 +168,7 @@ pub struct PastWave {
     /// When the next wave became due or the rollout ended; null while the wave is running.
     pub ended: Option<String>,
     /// Who approved the wave, and why; null if it needed no approval.
-    pub approved: Option<Said>,
+    pub approved: Option<Attribution>,
 }
 
 /// Output of `drover simulate`.
@@ -196,17 +197,13 @@ pub struct Event {
     pub message: String,
 }
 
-fn some(text: String) -> Option<String> {
-    Some(text).filter(|text| !text.is_empty())
-}
-
-impl From<control::Said> for Said {
+impl From<control::Said> for Attribution {
     fn from(attribution: control::Said) -> Self {
-        Self { who: attribution.who, why: some(attribution.why) }
+        Self { who: attribution.who, why: non_empty(&attribution.why) }
     }
 }
 
-impl From<control::Trouble> for Trouble {
+impl From<control::Trouble> for ClusterIssue {
     fn from(issue: control::Trouble) -> Self {
         Self { cluster: issue.cluster, failed: issue.failed, awaited: issue.awaited, message: issue.message }
     }
@@ -241,13 +238,13 @@ impl From<control::Rollout> for Rollout {
             bundle: rollout.bundle,
             number: rollout.number,
             release: rollout.release,
-            commit: some(rollout.commit),
+            commit: non_empty(&rollout.commit),
             state: rollout.state,
             said: rollout.said.map(Into::into),
-            failed_wave: some(rollout.failed_wave),
+            failed_wave: non_empty(&rollout.failed_wave),
             back: rollout.back,
             next: rollout.next,
-            pinned: some(rollout.pinned),
+            pinned: non_empty(&rollout.pinned),
             pinned_by: rollout.pinned_by.map(Into::into),
             expedited: rollout.expedited.map(Into::into),
             continues: rollout.continues,
@@ -260,7 +257,7 @@ impl From<control::Rollout> for Rollout {
     }
 }
 
-impl From<control::PastRollout> for Past {
+impl From<control::PastRollout> for PastRollout {
     fn from(past: control::PastRollout) -> Self {
         let began_unix_millis = past.waves.first().map_or(0, |wave| wave.began_unix_millis);
         let wave = |wave: control::PastWave| PastWave {
@@ -272,7 +269,7 @@ impl From<control::PastRollout> for Past {
         Self {
             number: past.number,
             release: past.release,
-            commit: some(past.commit),
+            commit: non_empty(&past.commit),
             back: past.back,
             state: past.state,
             said: past.said.map(Into::into),

@@ -18,7 +18,7 @@ const SIZE_DEFAULT: (usize, usize) = (80, 24);
 
 impl Screen {
     #[must_use]
-    pub fn of_stdout() -> Self {
+    pub fn for_stdout() -> Self {
         let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
         Self { is_terminal: io::stdout().is_terminal() && !is_dumb, drawn_lines: 0 }
     }
@@ -42,7 +42,7 @@ impl Screen {
 
     /// Replaces the previous frame.
     pub fn draw(&mut self, text: &str) -> Result<()> {
-        let text = sanitize(text, Look::of_stdout().has_colour);
+        let text = sanitize(text, Look::for_stdout().has_colour);
         let bytes = if self.is_terminal {
             let (_, height) = self.size();
             let lines = fit(&text, height);
@@ -57,7 +57,7 @@ impl Screen {
 
     /// Prints permanent text above the redrawn region.
     pub fn print(&mut self, text: &str) -> Result<()> {
-        let text = sanitize(text, Look::of_stdout().has_colour);
+        let text = sanitize(text, Look::for_stdout().has_colour);
         let clear = if self.is_terminal { frame(&[], self.drawn_lines) } else { String::new() };
         self.drawn_lines = 0;
         write_data(&(clear + &text))

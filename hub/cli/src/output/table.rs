@@ -7,7 +7,7 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 const GAP: &str = "  ";
 /// Marks truncated text.
-pub const CUT: char = '…';
+pub const ELLIPSIS: char = '…';
 /// Columns are never truncated below this many characters.
 const COLUMN_WIDTH_MIN: usize = 6;
 
@@ -26,7 +26,7 @@ pub struct Look {
 impl Look {
     /// Detects the width and colour support of stdout. Respects `NO_COLOR`.
     #[must_use]
-    pub fn of_stdout() -> Self {
+    pub fn for_stdout() -> Self {
         let is_terminal = io::stdout().is_terminal();
         let has_colour = is_terminal
             && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
@@ -108,6 +108,12 @@ impl Cell {
             _ => Self::new("-", Tone::Faint),
         }
     }
+
+    /// The time since `unix_millis`, or a dash for 0, which means unknown.
+    #[must_use]
+    pub fn age(unix_millis: u64, display: Look) -> Self {
+        Self::or_dash((unix_millis != 0).then(|| super::time::age(unix_millis, display.now_unix_millis)).as_deref())
+    }
 }
 
 impl<T: AsRef<str>> From<T> for Cell {
@@ -136,14 +142,14 @@ impl Table {
 
     /// Formats the heading and the rows.
     #[must_use]
-    pub fn lines(&self, look: Look) -> Vec<String> {
-        let widths = self.widths(look.width);
-        std::iter::once(&self.heading).chain(&self.rows).map(|row| line(row, &widths, look.has_colour)).collect()
+    pub fn lines(&self, display: Look) -> Vec<String> {
+        let widths = self.widths(display.width);
+        std::iter::once(&self.heading).chain(&self.rows).map(|row| line(row, &widths, display.has_colour)).collect()
     }
 
     #[must_use]
-    pub fn text(&self, look: Look) -> String {
-        self.lines(look).into_iter().map(|line| line + "\n").collect()
+    pub fn text(&self, display: Look) -> String {
+        self.lines(display).into_iter().map(|line| line + "\n").collect()
     }
 
     /// Sizes each column to its widest cell, then shrinks the widest column until the table fits.
@@ -172,7 +178,7 @@ fn line(row: &[Cell], widths: &[usize], has_colour: bool) -> String {
         if number > 0 {
             line.push_str(GAP);
         }
-        let text = cut(&cell.text, *width);
+        let text = truncate(&cell.text, *width);
         let padding = width.saturating_sub(text.width());
         line.push_str(&cell.tone.paint(&text, has_colour));
         if number + 1 < row.len() {
@@ -185,28 +191,28 @@ fn line(row: &[Cell], widths: &[usize], has_colour: bool) -> String {
 
 /// Truncates `text` to `width_max` terminal columns.
 #[must_use]
-pub fn cut(text: &str, width_max: usize) -> String {
+pub fn truncate(text: &str, width_max: usize) -> String {
     if text.width() <= width_max {
         return text.to_owned();
     }
-    let mut cut = String::new();
+    let mut kept = String::new();
     let mut width = 0;
     for character in text.chars() {
         width += character.width().unwrap_or(0);
         if width + 1 > width_max {
             break;
         }
-        cut.push(character);
+        kept.push(character);
     }
-    cut.push(CUT);
-    cut
+    kept.push(ELLIPSIS);
+    kept
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const LOOK: Look = Look { width: None, has_colour: false, is_wide: false, now_unix_millis: 0 };
+    const DISPLAY: Look = Look { width: None, has_colour: false, is_wide: false, now_unix_millis: 0 };
 
     fn table() -> Table {
         let mut table = Table::new(&["NAME", "STATE", "WHY"]);
@@ -220,19 +226,19 @@ mod tests {
         let expected = "NAME       STATE    WHY\n\
                         a          Healthy  -\n\
                         long-name  Failed   it has no [31m such kind\n";
-        assert_eq!(table().text(LOOK), expected);
+        assert_eq!(table().text(DISPLAY), expected);
     }
 
     #[test]
     fn shrinks_widest_column_on_narrow_terminal() {
-        let lines = table().lines(Look { width: Some(32), ..LOOK });
+        let lines = table().lines(Look { width: Some(32), ..DISPLAY });
         assert_eq!(lines[2], "long-name  Failed   it has no […");
         assert!(lines.iter().all(|line| line.width() <= 32));
     }
 
     #[test]
     fn colour_codes_do_not_affect_alignment() {
-        let lines = table().lines(Look { has_colour: true, ..LOOK });
+        let lines = table().lines(Look { has_colour: true, ..DISPLAY });
         assert_eq!(lines[1], "a          \x1b[32mHealthy\x1b[0m  \x1b[2m-\x1b[0m");
     }
 }

@@ -29,7 +29,7 @@ pub fn age(unix_millis: u64, now_unix_millis: u64) -> String {
 
 /// Formats a future or past time: `in 55m`, `3h ago`.
 #[must_use]
-pub fn ahead(unix_millis: u64, now_unix_millis: u64) -> String {
+pub fn relative(unix_millis: u64, now_unix_millis: u64) -> String {
     if unix_millis > now_unix_millis {
         format!("in {}", age(now_unix_millis, unix_millis))
     } else {
@@ -46,7 +46,7 @@ pub fn rfc3339(unix_millis: u64) -> Option<String> {
 }
 
 /// Parses a non-zero duration such as `90s`, `2m`, `1h30m` or `1d`.
-pub fn parse_span(text: &str) -> Result<Duration, String> {
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
     proto_model::time::parse_span(text).map(Duration::from_secs)
 }
 
@@ -60,7 +60,7 @@ mod tests {
             [0, 59, 60, 61, 700, 3660, 40_000, 90_000, 2_000_000].map(|secs| age(0, secs * 1000)).to_vec();
         assert_eq!(ages, ["0s", "59s", "1m", "1m1s", "11m", "1h1m", "11h", "1d1h", "23d"]);
         assert_eq!(age(5000, 0), "0s");
-        assert_eq!((ahead(90_000, 0), ahead(0, 90_000)), ("in 1m30s".into(), "1m30s ago".into()));
+        assert_eq!((relative(90_000, 0), relative(0, 90_000)), ("in 1m30s".into(), "1m30s ago".into()));
     }
 
     #[test]
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn parses_durations_and_rejects_invalid_ones() {
-        let secs = |text| parse_span(text).ok().map(|duration| duration.as_secs());
+        let secs = |text| parse_duration(text).ok().map(|duration| duration.as_secs());
         assert_eq!(secs("90s"), Some(90));
         assert_eq!(secs("1h30m"), Some(5400));
         assert_eq!(secs("1d"), Some(86_400));

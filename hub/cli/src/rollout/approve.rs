@@ -8,16 +8,14 @@ use anyhow::Result;
 use proto_wire::control::execute_request::Command;
 use proto_wire::control::get_request::What;
 use proto_wire::control::steer_rollout::Order;
-use proto_wire::control::{ApproveDeletions, GetBundles, SteerRollout};
+use proto_wire::control::{ApproveDeletions, GetBundles, StatusResponse, SteerRollout};
 
-use super::{show, steer};
+use super::{actions, show};
 use crate::client::Client;
 use crate::error::Error;
-use crate::fleet::short;
+use crate::fleet::{qualify_bundle, short};
 use crate::output::rollout::Wave;
-use crate::output::{self, Output, document};
-use crate::programs::full_bundle;
-use crate::view::Status;
+use crate::output::{self, Output};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -69,7 +67,7 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let Some(first) = selected.first() else {
         let message = format!(
             "no {} of {} is waiting for approval; check its progress with `drover rollout describe`, or pass \
-                 --deletions to approve blocked deletions",
+             --deletions to approve blocked deletions",
             requested.map_or_else(|| "wave".to_owned(), |number| format!("wave {number}")),
             rollout.bundle
         );
@@ -77,7 +75,7 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     };
     for wave in &selected {
         let clusters = output::count(wave.clusters, "cluster");
-        output::tell(&format!(
+        output::write_stderr(&format!(
             "{}: approving commit {} for {clusters} in wave {:?}",
             rollout.bundle,
             short(deployed),
@@ -86,55 +84,57 @@ async fn wave(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     }
     let (goal, wave) = (rollout.goal.into(), first.wave - 1);
     let request = SteerRollout { goal, order: Order::Approve.into(), wave, ..SteerRollout::default() };
-    steer::send(client, steer::Arguments::new(bundle, reason, output), request).await
+    actions::send(client, actions::Arguments::new(bundle, reason, output), request).await
 }
 
 /// Lists the blocked deletions and approves them, after confirmation on a terminal.
 async fn deletions(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
-    let bundle = full_bundle(&arguments.bundle);
+    let bundle = qualify_bundle(&arguments.bundle);
     // Read the digest before the status. If the deletions change in between, the hub rejects the approval, so nothing
     // is approved unseen.
     let summaries = client.get(What::Bundles(GetBundles {})).await?.bundles;
-    let Some(goal) = summaries.into_iter().find(|one| one.bundle == bundle).map(|one| one.held_digest) else {
+    let Some(goal) = summaries.into_iter().find(|summary| summary.bundle == bundle).map(|summary| summary.held_digest)
+    else {
         let message = format!("bundle {bundle:?} not found; list bundles with `drover get bundles`");
         return Err(Error::NotFound(message).into());
     };
-    let status = Status::from(client.status(&[], std::slice::from_ref(&bundle)).await?);
-    match what_would_go(&status, &bundle) {
-        Some(text) => output::tell(text.trim_end()),
+    let status = client.status(&[], std::slice::from_ref(&bundle)).await?;
+    match describe_blocked_deletions(&status, &bundle) {
+        Some(text) => output::write_stderr(text.trim_end()),
         None => {
             let message =
                 format!("the deletion guard is not blocking anything in {bundle}; `drover status` shows other holds");
             return Err(Error::Refused(message).into());
         }
     }
-    if !arguments.yes && !output::agrees("Delete these objects?")? {
+    if !arguments.yes && !output::confirm("Delete these objects?")? {
         return Err(Error::Refused(format!("cancelled; the deletions of {bundle} were not approved")).into());
     }
     let command = ApproveDeletions { bundle, goal };
-    let answer = client.execute(Command::ApproveDeletions(command), &arguments.reason).await?;
-    output::done(arguments.output, document::Done { applied_index: answer.applied_index, message: answer.message })
+    let response = client.execute(Command::ApproveDeletions(command), &arguments.reason).await?;
+    arguments.output.show_result(response)
 }
 
 /// Further clusters with the same deletions are only counted.
-const CLUSTERS_NAMED: usize = 5;
+const CLUSTERS_SHOWN: usize = 5;
 
 /// Lists the blocked deletions, grouping clusters that have the same ones. Returns `None` if there are none.
-fn what_would_go(status: &Status, bundle: &str) -> Option<String> {
+fn describe_blocked_deletions(status: &StatusResponse, bundle: &str) -> Option<String> {
     let mut groups: BTreeMap<(&[String], u64), Vec<&str>> = BTreeMap::new();
     for cluster in &status.clusters {
-        let hold = cluster.bundles.iter().filter(|held| held.bundle == bundle).find_map(|held| held.hold.as_ref());
+        let hold =
+            cluster.bundles.iter().filter(|status| status.bundle == bundle).find_map(|status| status.hold.as_ref());
         if let Some(hold) = hold.filter(|hold| hold.kind == "guard") {
             groups.entry((&hold.objects, hold.objects_total)).or_default().push(&cluster.cluster);
         }
     }
     let mut text = String::new();
     for ((objects, total), clusters) in groups {
-        let more_clusters = match clusters.len().saturating_sub(CLUSTERS_NAMED) {
+        let more_clusters = match clusters.len().saturating_sub(CLUSTERS_SHOWN) {
             0 => String::new(),
             more => format!(" and {}", output::count(more as u64, "more cluster")),
         };
-        let named = clusters.iter().take(CLUSTERS_NAMED).copied().collect::<Vec<_>>().join(", ");
+        let named = clusters.iter().take(CLUSTERS_SHOWN).copied().collect::<Vec<_>>().join(", ");
         let _ =
             writeln!(text, "{named}{more_clusters}: {} of {bundle} would be deleted", output::count(total, "object"));
         for object in objects {
@@ -151,7 +151,7 @@ fn what_would_go(status: &Status, bundle: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::view::{Bundle, Cluster, Hold};
+    use proto_wire::control::{Bundle, Cluster, Hold};
 
     #[test]
     fn groups_clusters_with_the_same_deletions() {
@@ -166,12 +166,12 @@ mod tests {
             bundles: vec![Bundle { bundle: "main/web".into(), hold: Some(hold(kind)), ..Bundle::default() }],
             ..Cluster::default()
         };
-        let status = Status {
+        let status = StatusResponse {
             clusters: vec![cluster("a", "guard"), cluster("b", "offline"), cluster("c", "guard")],
-            ..Status::default()
+            ..StatusResponse::default()
         };
         let expected = "a, c: 3 objects of main/web would be deleted\n  ConfigMap shop/a\n  and 2 more\n";
-        assert_eq!(what_would_go(&status, "main/web").as_deref(), Some(expected));
-        assert_eq!(what_would_go(&status, "main/other"), None);
+        assert_eq!(describe_blocked_deletions(&status, "main/web").as_deref(), Some(expected));
+        assert_eq!(describe_blocked_deletions(&status, "main/other"), None);
     }
 }

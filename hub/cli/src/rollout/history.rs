@@ -6,37 +6,36 @@ use anyhow::Result;
 use proto_wire::control::get_request::What;
 use proto_wire::control::{self, GetRollouts};
 
-use super::show::Arguments;
+use super::show::{Arguments, HUB_OPERATOR};
 use crate::client::Client;
 use crate::error::Error;
-use crate::fleet::short;
-use crate::output::rollout::{History, Past};
+use crate::fleet::{qualify_bundle, short};
+use crate::output;
+use crate::output::rollout::{History, PastRollout};
 use crate::output::table::{Cell, Look, Table, Tone};
-use crate::output::{self, time};
-use crate::programs::full_bundle;
 
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
-    let bundle = full_bundle(&arguments.bundle);
+    let bundle = qualify_bundle(&arguments.bundle);
     let current = client.get(What::Rollouts(GetRollouts { bundles: vec![bundle.clone()] })).await?.rollouts;
     let Some(current) = current.into_iter().next() else {
         let message = format!("{bundle} has no rollout; list rollouts with `drover rollout list`");
         return Err(Error::NotFound(message).into());
     };
     let history = History { bundle, rollouts: rollouts(current) };
-    arguments.output.show(&history, |look| text(&history.rollouts, look))?;
+    arguments.output.show(&history, |display| text(&history.rollouts, display))?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// The current rollout and the earlier ones, newest first.
-fn rollouts(current: control::Rollout) -> Vec<Past> {
+fn rollouts(current: control::Rollout) -> Vec<PastRollout> {
     current.record.into_iter().chain(current.past.into_iter().rev()).map(Into::into).collect()
 }
 
 /// Formats one row per rollout. `-o wide` adds tables of the waves and the failed clusters.
 #[must_use]
-pub fn text(rollouts: &[Past], look: Look) -> String {
-    let mut text = table(rollouts, look).text(look);
-    if !look.is_wide {
+pub fn text(rollouts: &[PastRollout], display: Look) -> String {
+    let mut text = table(rollouts, display).text(display);
+    if !display.is_wide {
         return text;
     }
     let mut waves = Table::new(&["ROLLOUT", "WAVE", "STARTED", "ENDED", "APPROVED"]);
@@ -44,8 +43,10 @@ pub fn text(rollouts: &[Past], look: Look) -> String {
     for past in rollouts {
         let number = Cell::from(past.number.to_string());
         for wave in &past.waves {
-            let approved =
-                wave.approved.as_ref().map(|action| format!("by {}{}", action.who, colon(action.why.as_deref())));
+            let approved = wave
+                .approved
+                .as_ref()
+                .map(|action| format!("by {}{}", action.who, reason_suffix(action.why.as_deref())));
             waves.push(vec![
                 number.clone(),
                 Cell::from(&wave.title),
@@ -54,29 +55,32 @@ pub fn text(rollouts: &[Past], look: Look) -> String {
                 Cell::or_dash(approved.as_deref()),
             ]);
         }
-        for one in &past.failed {
-            failed.push(vec![number.clone(), Cell::from(&one.cluster), Cell::from(&one.message)]);
+        for issue in &past.failed {
+            failed.push(vec![number.clone(), Cell::from(&issue.cluster), Cell::from(&issue.message)]);
         }
         if past.failed_more > 0 {
             let more = output::count(past.failed_more, "more cluster");
             failed.push(vec![number, Cell::from(format!("and {more}")), Cell::default()]);
         }
     }
-    text.push_str(&format!("\n{}", waves.text(look)));
+    text.push_str(&format!("\n{}", waves.text(display)));
     if rollouts.iter().any(|past| !past.failed.is_empty()) {
-        text.push_str(&format!("\n{}", failed.text(look)));
+        text.push_str(&format!("\n{}", failed.text(display)));
     }
     text
 }
 
 #[must_use]
-pub fn table(rollouts: &[Past], look: Look) -> Table {
+pub fn table(rollouts: &[PastRollout], display: Look) -> Table {
     let mut table = Table::new(&["ROLLOUT", "RELEASE", "COMMIT", "AGE", "STATE", "CLUSTERS", "FAILED", "REASON"]);
     for past in rollouts {
         let failed = past.failed.len() as u64 + past.failed_more;
-        let age = (past.began_unix_millis > 0).then(|| time::age(past.began_unix_millis, look.now_unix_millis));
-        let why = match (&past.said, past.failed.first()) {
-            (Some(action), _) => format!("{} by {}{}", past.state, action.who, colon(action.why.as_deref())),
+
+        let reason = match (&past.said, past.failed.first()) {
+            (Some(action), _) if action.who == HUB_OPERATOR => {
+                "blocked: this release failed or was aborted earlier".into()
+            }
+            (Some(action), _) => format!("{} by {}{}", past.state, action.who, reason_suffix(action.why.as_deref())),
             (None, Some(first)) => format!("{}: {}", first.cluster, first.message),
             (None, None) if past.back => "rollback".into(),
             (None, None) => String::new(),
@@ -85,16 +89,16 @@ pub fn table(rollouts: &[Past], look: Look) -> Table {
             Cell::from(past.number.to_string()),
             Cell::from(past.release.get(..12).unwrap_or(&past.release)),
             Cell::or_dash(past.commit.as_deref().map(short)),
-            Cell::or_dash(age.as_deref()),
+            Cell::age(past.began_unix_millis, display),
             Cell::from(&past.state),
             Cell::from(past.moved.to_string()),
             if failed > 0 { Cell::new(failed.to_string(), Tone::Bad) } else { Cell::or_dash(None) },
-            Cell::from(why),
+            Cell::from(reason),
         ]);
     }
     table
 }
 
-fn colon(why: Option<&str>) -> String {
-    why.map(|why| format!(": {why}")).unwrap_or_default()
+fn reason_suffix(reason: Option<&str>) -> String {
+    reason.map(|reason| format!(": {reason}")).unwrap_or_default()
 }

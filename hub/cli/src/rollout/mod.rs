@@ -1,9 +1,9 @@
 //! `drover rollout`, `drover rollback` and `drover history`: inspect and control rollouts.
 
+pub mod actions;
 pub mod approve;
 pub mod history;
 pub mod show;
-pub mod steer;
 
 use std::process::ExitCode;
 
@@ -15,7 +15,7 @@ use crate::client::Client;
 use crate::output::Output;
 
 #[derive(Subcommand)]
-pub enum Verb {
+pub enum Action {
     /// List the current rollout of each bundle; failed, paused and aborted ones first
     List {
         #[command(flatten)]
@@ -30,42 +30,42 @@ pub enum Verb {
     /// waiting while the rollout is paused or needs approval.
     Watch(show::Arguments),
     /// Pause a rollout; clusters that are already updating finish, and no others start
-    Pause(steer::Arguments),
+    Pause(actions::Arguments),
     /// Continue a paused or failed rollout
     ///
     /// After a failure, the clusters that have failed so far stop counting against the failure budget, and the same
     /// release is deployed to more clusters. Also continues when the hub is holding rollouts because many clusters
     /// stopped reporting at once.
-    Resume(steer::Arguments),
+    Resume(actions::Arguments),
     /// Approve a wave, or deletions that the deletion guard is blocking
     Approve(approve::Arguments),
     /// Give failed clusters a new deadline, or restart an aborted rollout
-    Retry(steer::OfSome),
+    Retry(actions::RetryArguments),
     /// Exclude a cluster from a rollout
-    Skip(steer::OfCluster),
+    Skip(actions::SkipArguments),
     /// Stop a rollout and block its release
     ///
     /// Clusters keep the release that they have; use `drover rollback` to revert them. The release is not deployed
     /// again, even by a later commit, until you run `drover rollout retry`.
-    Abort(steer::Arguments),
+    Abort(actions::Arguments),
     /// Stop the current rollout and start the queued one
-    Supersede(steer::Arguments),
+    Supersede(actions::Arguments),
     /// Continue a rollout without soak times, maintenance windows or budgets
-    Expedite(steer::Arguments),
+    Expedite(actions::Arguments),
 }
 
-pub async fn run(client: Client, verb: Verb) -> Result<ExitCode> {
-    match verb {
-        Verb::List { output } => show::list(client, output).await,
-        Verb::Describe(arguments) => show::describe(client, arguments).await,
-        Verb::Watch(arguments) => show::watch(client, arguments).await,
-        Verb::Pause(arguments) => steer::order(client, arguments, Order::Pause).await,
-        Verb::Resume(arguments) => steer::order(client, arguments, Order::Resume).await,
-        Verb::Approve(arguments) => approve::run(client, arguments).await,
-        Verb::Retry(arguments) => steer::retry(client, arguments).await,
-        Verb::Skip(arguments) => steer::skip(client, arguments).await,
-        Verb::Abort(arguments) => steer::order(client, arguments, Order::Abort).await,
-        Verb::Supersede(arguments) => steer::order(client, arguments, Order::Supersede).await,
-        Verb::Expedite(arguments) => steer::order(client, arguments, Order::Expedite).await,
+pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
+    match action {
+        Action::List { output } => show::list(client, output).await,
+        Action::Describe(arguments) => show::describe(client, arguments).await,
+        Action::Watch(arguments) => show::watch(client, arguments).await,
+        Action::Pause(arguments) => actions::order(client, arguments, Order::Pause).await,
+        Action::Resume(arguments) => actions::order(client, arguments, Order::Resume).await,
+        Action::Approve(arguments) => approve::run(client, arguments).await,
+        Action::Retry(arguments) => actions::retry(client, arguments).await,
+        Action::Skip(arguments) => actions::skip(client, arguments).await,
+        Action::Abort(arguments) => actions::order(client, arguments, Order::Abort).await,
+        Action::Supersede(arguments) => actions::order(client, arguments, Order::Supersede).await,
+        Action::Expedite(arguments) => actions::order(client, arguments, Order::Expedite).await,
     }
 }

@@ -11,12 +11,11 @@ use proto_wire::control::get_request::What;
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::fleet::short;
-use crate::output::rollout::{Rollout, Rollouts, Said, Wave};
+use crate::fleet::{qualify_bundle, short};
+use crate::output::rollout::{Attribution, Rollout, Rollouts, Wave};
 use crate::output::screen::Screen;
 use crate::output::table::{Cell, Look, Table, Tone};
 use crate::output::{self, Format, Output};
-use crate::programs::full_bundle;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -26,13 +25,13 @@ pub struct Arguments {
     pub(super) output: Output,
 }
 
-const OFTEN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The name under which the hub records its own actions.
-const HUB_OPERATOR: &str = "drover-hub";
+pub(super) const HUB_OPERATOR: &str = "drover-hub";
 
 /// Fetches a bundle's current rollout.
 pub(super) async fn rollout(client: &mut Client, bundle: &str) -> Result<Rollout> {
-    let bundles = vec![full_bundle(bundle)];
+    let bundles = vec![qualify_bundle(bundle)];
     let found = client.get(What::Rollouts(GetRollouts { bundles: bundles.clone() })).await?.rollouts;
     found.into_iter().next().map(Rollout::from).ok_or_else(|| {
         let message = format!("{} has no rollout; list rollouts with `drover rollout list`", bundles.concat());
@@ -41,42 +40,42 @@ pub(super) async fn rollout(client: &mut Client, bundle: &str) -> Result<Rollout
 }
 
 pub async fn list(mut client: Client, output: Output) -> Result<ExitCode> {
-    let answer = client.get(What::Rollouts(GetRollouts::default())).await?;
-    let rollouts: Vec<Rollout> = answer.rollouts.into_iter().map(Into::into).collect();
-    let document = Rollouts { applied_index: answer.applied_index, rollouts };
-    output.show(&document, |look| list_table(&document.rollouts).text(look))?;
+    let response = client.get(What::Rollouts(GetRollouts::default())).await?;
+    let rollouts: Vec<Rollout> = response.rollouts.into_iter().map(Into::into).collect();
+    let document = Rollouts { applied_index: response.applied_index, rollouts };
+    output.show(&document, |display| list_table(&document.rollouts).text(display))?;
     Ok(ExitCode::SUCCESS)
 }
 
 pub async fn describe(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
     let rollout = rollout(&mut client, &arguments.bundle).await?;
-    arguments.output.show(&rollout, |look| text(&rollout, look))?;
+    arguments.output.show(&rollout, |display| text(&rollout, display))?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// Polls a rollout and prints each change until [`final_exit_code`] returns a result.
 pub async fn watch(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
-    let (mut screen, mut last) = (Screen::of_stdout(), None);
+    let (mut screen, mut last) = (Screen::for_stdout(), None);
     loop {
         let current = rollout(&mut client, &arguments.bundle).await?;
         if last.as_ref() != Some(&current) {
             match arguments.output.format {
                 Format::Json => output::write_data(&(serde_json::to_string(&current)? + "\n"))?,
                 Format::Yaml => output::write_data(&format!("---\n{}", output::yaml(&current)?))?,
-                Format::Table | Format::Wide => screen.draw(&text(&current, Look::of_stdout()))?,
+                Format::Table | Format::Wide => screen.draw(&text(&current, Look::for_stdout()))?,
             }
         }
-        if let Some(code) = verdict(&current) {
+        if let Some(code) = final_exit_code(&current) {
             return Ok(code);
         }
         last = Some(current);
-        tokio::time::sleep(OFTEN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// The exit code for `watch`, or `None` to keep waiting. A finished rollback counts as a failure unless an operator
 /// requested it, which also pins the bundle.
-fn verdict(rollout: &Rollout) -> Option<ExitCode> {
+fn final_exit_code(rollout: &Rollout) -> Option<ExitCode> {
     match &*rollout.state {
         "done" if rollout.back && rollout.pinned.is_none() => Some(ExitCode::FAILURE),
         "done" => Some(ExitCode::SUCCESS),
@@ -109,7 +108,7 @@ fn tone(state: &str) -> Tone {
 #[must_use]
 pub fn list_table(rollouts: &[Rollout]) -> Table {
     let mut table = Table::new(&["BUNDLE", "STATE", "HEALTHY", "FAILED", "COMMIT", "WAVE"]);
-    let rank = |one: &&Rollout| match &*one.state {
+    let rank = |rollout: &&Rollout| match &*rollout.state {
         "failed" => 0,
         "paused" | "aborted" => 1,
         "running" => 2,
@@ -117,15 +116,15 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
     };
     let mut sorted: Vec<&Rollout> = rollouts.iter().collect();
     sorted.sort_by_key(rank);
-    for one in sorted {
-        let failed: u64 = one.waves.iter().map(|wave| wave.failed).sum();
-        let wave = one.waves.iter().find(|wave| !matches!(&*wave.state, "later" | "done"));
+    for rollout in sorted {
+        let failed: u64 = rollout.waves.iter().map(|wave| wave.failed).sum();
+        let wave = rollout.waves.iter().find(|wave| !matches!(&*wave.state, "later" | "done"));
         table.push(vec![
-            Cell::from(&one.bundle),
-            Cell::new(&one.state, tone(&one.state)),
-            Cell::from(format!("{}/{}", one.well, one.clusters)),
+            Cell::from(&rollout.bundle),
+            Cell::new(&rollout.state, tone(&rollout.state)),
+            Cell::from(format!("{}/{}", rollout.well, rollout.clusters)),
             if failed > 0 { Cell::new(failed.to_string(), Tone::Bad) } else { Cell::or_dash(None) },
-            Cell::or_dash(one.commit.as_deref().map(short)),
+            Cell::or_dash(rollout.commit.as_deref().map(short)),
             Cell::or_dash(wave.map(|wave| &*wave.title)),
         ]);
     }
@@ -134,8 +133,8 @@ pub fn list_table(rollouts: &[Rollout]) -> Table {
 
 /// Formats a rollout: summary, next steps, waves, and the clusters that are not healthy yet.
 #[must_use]
-pub fn text(rollout: &Rollout, look: Look) -> String {
-    let state = tone(&rollout.state).paint(&rollout.state, look.has_colour);
+pub fn text(rollout: &Rollout, display: Look) -> String {
+    let state = tone(&rollout.state).paint(&rollout.state, display.has_colour);
     let commit = rollout.commit.as_deref().map(|commit| format!(" of commit {}", short(commit))).unwrap_or_default();
     let release = rollout.release.get(..12).unwrap_or(&rollout.release);
     let target = if rollout.back { "rollback to release" } else { "release" };
@@ -147,7 +146,7 @@ pub fn text(rollout: &Rollout, look: Look) -> String {
     text.push('\n');
     let mut table = Table::new(&["WAVE", "STATE", "", "HEALTHY", "UPDATING", "FAILED", "OFFLINE", ""]);
     rollout.waves.iter().for_each(|wave| table.push(row(wave)));
-    text.push_str(&table.text(look));
+    text.push_str(&table.text(display));
     let mut issues = Table::new(&["CLUSTER", "STATE", "REASON"]);
     for issue in rollout.waves.iter().flat_map(|wave| &wave.troubles) {
         let (label, tone) = match () {
@@ -158,7 +157,7 @@ pub fn text(rollout: &Rollout, look: Look) -> String {
         issues.push(vec![Cell::from(&issue.cluster), Cell::new(label, tone), Cell::from(&issue.message)]);
     }
     if rollout.waves.iter().any(|wave| !wave.troubles.is_empty()) {
-        let _ = write!(text, "\n{}", issues.text(look));
+        let _ = write!(text, "\n{}", issues.text(display));
         let more: u64 = rollout.waves.iter().map(|wave| wave.troubles_more).sum();
         if more > 0 {
             let _ = writeln!(text, "and {}", output::count(more, "more cluster"));
@@ -167,9 +166,9 @@ pub fn text(rollout: &Rollout, look: Look) -> String {
     text
 }
 
-fn by(action: &Said) -> String {
+fn attribution(action: &Attribution) -> String {
     match &action.why {
-        Some(why) => format!("by {}: {why}", action.who),
+        Some(reason) => format!("by {}: {reason}", action.who),
         None => format!("by {}", action.who),
     }
 }
@@ -180,7 +179,7 @@ fn notes(rollout: &Rollout) -> Vec<String> {
     if let Some(wave) = &rollout.failed_wave {
         notes.push(format!(
             "Wave {wave:?} failed: too many of its clusters did not become healthy. Push a fix, or run \
-                 `drover rollback {bundle}`."
+             `drover rollback {bundle}`."
         ));
         notes.push(format!(
             "`drover rollout retry {bundle}` gives the failed clusters more time. `drover rollout resume {bundle}` \
@@ -195,7 +194,7 @@ fn notes(rollout: &Rollout) -> Vec<String> {
     }
     match (&*rollout.state, &rollout.said) {
         ("paused", Some(action)) => {
-            notes.push(format!("Paused {}. Continue with `drover rollout resume {bundle}`.", by(action)))
+            notes.push(format!("Paused {}. Continue with `drover rollout resume {bundle}`.", attribution(action)))
         }
         // The hub aborts a rollout itself only when its release has failed or was aborted before.
         ("aborted", Some(action)) if action.who == HUB_OPERATOR => notes.push(format!(
@@ -205,8 +204,8 @@ fn notes(rollout: &Rollout) -> Vec<String> {
         ("aborted", Some(action)) => {
             notes.push(format!(
                 "Aborted {}. Restart it with `drover rollout retry {bundle}`, or revert the updated clusters \
-                     with `drover rollback {bundle}`.",
-                by(action)
+                 with `drover rollback {bundle}`.",
+                attribution(action)
             ));
         }
         _ => {}
@@ -214,19 +213,22 @@ fn notes(rollout: &Rollout) -> Vec<String> {
     if let Some(action) = &rollout.pinned_by {
         notes.push(format!(
             "Pinned to this release {}. Follow Git again with `drover rollback {bundle} --unpin`.",
-            by(action)
+            attribution(action)
         ));
     }
     let held: u64 = rollout.waves.iter().map(|wave| wave.held).sum();
     if held > 0 {
         notes.push(format!(
             "The deletion guard is blocking {}. Review the deletions with `drover explain CLUSTER {bundle}`, \
-                 then approve them with `drover rollout approve {bundle} --deletions`.",
+             then approve them with `drover rollout approve {bundle} --deletions`.",
             output::count(held, "cluster")
         ));
     }
     if let Some(action) = &rollout.expedited {
-        notes.push(format!("Expedited {}. Soak times, maintenance windows and budgets are ignored.", by(action)));
+        notes.push(format!(
+            "Expedited {}. Soak times, maintenance windows and budgets are ignored.",
+            attribution(action)
+        ));
     }
     if rollout.back && rollout.next && rollout.pinned.is_none() {
         notes.push(
@@ -241,22 +243,22 @@ fn notes(rollout: &Rollout) -> Vec<String> {
     if rollout.impaired {
         notes.push(format!(
             "No new updates are starting: many clusters stopped reporting at once, and the hub itself may be \
-                 the cause. If the hub is healthy, run `drover rollout resume {bundle}`."
+             the cause. If the hub is healthy, run `drover rollout resume {bundle}`."
         ));
     }
     notes
 }
 
 /// Width of a progress bar, in characters.
-const BAR: u64 = 16;
+const BAR_WIDTH: u64 = 16;
 
 fn bar(wave: &Wave) -> String {
-    let healthy = wave.well * BAR / wave.clusters.max(1);
+    let healthy = wave.well * BAR_WIDTH / wave.clusters.max(1);
     let busy = wave.under_way + wave.failed;
     // Round up, so that a few busy clusters in a large wave are still visible.
-    let busy = (busy * BAR).div_ceil(wave.clusters.max(1)).min(BAR - healthy);
+    let busy = (busy * BAR_WIDTH).div_ceil(wave.clusters.max(1)).min(BAR_WIDTH - healthy);
     let repeat = |symbol: &str, count: u64| symbol.repeat(usize::try_from(count).unwrap_or_default());
-    repeat("█", healthy) + &repeat("▒", busy) + &repeat("░", BAR - healthy - busy)
+    repeat("█", healthy) + &repeat("▒", busy) + &repeat("░", BAR_WIDTH - healthy - busy)
 }
 
 fn row(wave: &Wave) -> Vec<Cell> {
@@ -267,11 +269,11 @@ fn row(wave: &Wave) -> Vec<Cell> {
         "under way" if wave.held > 0 => format!("{} blocked by the deletion guard", wave.held),
         "under way" if wave.shut > 0 => format!("{} waiting for a maintenance window", wave.shut),
         "under way" => format!("{} at a time", wave.slots),
-        _ => wave.approved.as_ref().map(|action| format!("approved {}", by(action))).unwrap_or_default(),
+        _ => wave.approved.as_ref().map(|action| format!("approved {}", attribution(action))).unwrap_or_default(),
     };
     vec![
+        Cell::from(&wave.title),
         Cell::new(wave_state(&wave.state), tone(&wave.state)),
-        Cell::new(&wave.state, tone(&wave.state)),
         Cell::new(bar(wave), tone(&wave.state)),
         Cell::from(format!("{}/{}", wave.well, wave.clusters)),
         number(wave.under_way, Tone::Busy),

@@ -5,12 +5,11 @@ use std::process::ExitCode;
 use anyhow::Result;
 use proto_wire::control::execute_request::Command;
 use proto_wire::control::get_request::What;
-use proto_wire::control::{ApproveRewind, GetSources};
+use proto_wire::control::{ApproveRewind, GetSources, Source};
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::output::{self, Output, document};
-use crate::view::Source;
+use crate::output::Output;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -27,28 +26,27 @@ pub struct Arguments {
 }
 
 pub async fn run(mut client: Client, arguments: Arguments) -> Result<ExitCode> {
-    let answer = client.get(What::Sources(GetSources {})).await?;
-    let sources: Vec<Source> = answer.sources.into_iter().map(Source::from).collect();
-    let head = head_meant(&sources, &arguments.source, &arguments.head)?;
+    let sources = client.get(What::Sources(GetSources {})).await?.sources;
+    let head = resolve_pending_head(&sources, &arguments.source, &arguments.head)?;
     let command = ApproveRewind { source: arguments.source, head };
-    let answer = client.execute(Command::ApproveRewind(command), &arguments.reason).await?;
-    output::done(arguments.output, document::Done { applied_index: answer.applied_index, message: answer.message })
+    let response = client.execute(Command::ApproveRewind(command), &arguments.reason).await?;
+    arguments.output.show_result(response)
 }
 
 /// The full id of the head that is waiting for approval, if `head` is a prefix of it.
-fn head_meant(sources: &[Source], name: &str, head: &str) -> Result<String, Error> {
+fn resolve_pending_head(sources: &[Source], name: &str, head: &str) -> Result<String, Error> {
     let Some(source) = sources.iter().find(|source| source.source == name) else {
         return Err(Error::NotFound(format!("source {name} not found; list sources with `drover source list`")));
     };
-    match &source.rewind_commit {
-        Some(commit) if !head.is_empty() && commit.starts_with(head) => Ok(commit.clone()),
-        Some(commit) => Err(Error::Refused(format!(
-            "source {name} is waiting for approval of commit {commit}, not {head}\nreview that commit, then \
-                 run `drover source approve {name} --head {commit}`"
-        ))),
-        None => {
+    match source.rewind_commit.as_str() {
+        "" => {
             Err(Error::Refused(format!("source {name} has no commit waiting for approval; see `drover source list`")))
         }
+        commit if !head.is_empty() && commit.starts_with(head) => Ok(commit.to_owned()),
+        commit => Err(Error::Refused(format!(
+            "source {name} is waiting for approval of commit {commit}, not {head}\nreview that commit, then \
+             run `drover source approve {name} --head {commit}`"
+        ))),
     }
 }
 
@@ -58,12 +56,12 @@ mod tests {
 
     #[test]
     fn accepts_only_the_pending_head() {
-        let waiting = Source { source: "main".into(), rewind_commit: Some("abc123".into()), ..Source::default() };
+        let waiting = Source { source: "main".into(), rewind_commit: "abc123".into(), ..Source::default() };
         let settled = Source { source: "other".into(), ..Source::default() };
         let sources = [waiting, settled];
-        assert_eq!(head_meant(&sources, "main", "abc").ok().as_deref(), Some("abc123"));
+        assert_eq!(resolve_pending_head(&sources, "main", "abc").ok().as_deref(), Some("abc123"));
         for (source, head) in [("main", "abd"), ("main", ""), ("other", "abc"), ("none", "abc")] {
-            assert!(head_meant(&sources, source, head).is_err(), "{source} {head}");
+            assert!(resolve_pending_head(&sources, source, head).is_err(), "{source} {head}");
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::fleet::get;
 use crate::output::Output;
 
 #[derive(Subcommand)]
-pub enum Verb {
+pub enum Action {
     /// List Git sources
     List {
         #[command(flatten)]
@@ -22,9 +22,9 @@ pub enum Verb {
     Approve(approve::Arguments),
 }
 
-pub async fn run(client: Client, verb: Verb) -> Result<ExitCode> {
-    match verb {
-        Verb::List { output } => get::run(client, get::What::Sources { output }).await,
-        Verb::Approve(arguments) => approve::run(client, arguments).await,
+pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
+    match action {
+        Action::List { output } => get::run(client, get::Resource::Sources { output }).await,
+        Action::Approve(arguments) => approve::run(client, arguments).await,
     }
 }

@@ -13,10 +13,10 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child as Process, ChildStdout, Command};
 
-use super::folder::tail;
+use super::work_dir::tail;
 
 /// Grace period between SIGTERM and SIGKILL.
-const END_TIMEOUT: Duration = Duration::from_secs(8);
+const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 /// Size limit for the line that a child prints when it is ready.
 const LINE_BYTES_MAX: u64 = 16 * 1024;
 
@@ -56,7 +56,7 @@ impl Child {
             Ok(Ok(bytes)) if bytes > 0 => Ok(line),
             Ok(_) => {
                 let status = self.process.wait().await.with_context(|| format!("cannot wait for {}", self.name))?;
-                bail!("{}", self.obituary(status))
+                bail!("{}", self.exit_message(status))
             }
             Err(_) => bail!(
                 "{} is not ready after {} s; last lines of {}:\n{}",
@@ -69,14 +69,14 @@ impl Child {
     }
 
     /// The exit status and the end of the log, or `None` while the process is running.
-    pub fn death(&mut self) -> Option<String> {
+    pub fn exit_report(&mut self) -> Option<String> {
         match self.process.try_wait() {
-            Ok(Some(status)) => Some(self.obituary(status)),
+            Ok(Some(status)) => Some(self.exit_message(status)),
             _ => None,
         }
     }
 
-    fn obituary(&self, status: ExitStatus) -> String {
+    fn exit_message(&self, status: ExitStatus) -> String {
         format!("{} exited ({status}); last lines of {}:\n{}", self.name, self.log.display(), tail(&self.log))
     }
 
@@ -92,7 +92,7 @@ impl Child {
 
 /// Stops one group after another: sends SIGTERM, waits up to `STOP_TIMEOUT`, then sends SIGKILL. Once `force`
 /// completes, all remaining processes are killed without waiting.
-pub async fn end(groups: Vec<Vec<Child>>, force: impl Future<Output = ()>) {
+pub async fn stop(groups: Vec<Vec<Child>>, force: impl Future<Output = ()>) {
     tokio::pin!(force);
     let mut is_forced = false;
     for mut children in groups {
@@ -102,7 +102,7 @@ pub async fn end(groups: Vec<Vec<Child>>, force: impl Future<Output = ()>) {
         if !is_forced {
             tokio::select! {
                 () = wait(&mut children) => continue,
-                () = tokio::time::sleep(END_TIMEOUT) => {}
+                () = tokio::time::sleep(STOP_TIMEOUT) => {}
                 () = &mut force => is_forced = true,
             }
         }
@@ -158,7 +158,7 @@ mod tests {
         let group = Pid::from_raw(id).unwrap();
         let other = shell("trap '' TERM; echo $$; sleep 600", folder.path());
         // `force` completes once, and must also apply to the second group.
-        end(vec![vec![child], vec![other]], async {}).await;
+        stop(vec![vec![child], vec![other]], async {}).await;
         // Killed processes vanish once they are reaped, which init does for grandchildren.
         let gone = async {
             while rustix::process::test_kill_process_group(group).is_ok() {
@@ -173,9 +173,9 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut child = shell("trap 'exit 0' TERM; echo ready; while :; do sleep 0.01; done", folder.path());
         child.first_line(Duration::from_secs(20)).await.unwrap();
-        assert_eq!(child.death(), None);
+        assert_eq!(child.exit_report(), None);
         let started = std::time::Instant::now();
-        end(vec![vec![child]], std::future::pending()).await;
-        assert!(started.elapsed() < END_TIMEOUT);
+        stop(vec![vec![child]], std::future::pending()).await;
+        assert!(started.elapsed() < STOP_TIMEOUT);
     }
 }

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
+use proto_wire::control::{Cluster, StatusResponse};
 
-use crate::output::count as count_of;
-use crate::view::{Cluster, Status};
+use crate::output;
 
 /// The label of the clusters that are generated when the source declares none.
 pub const LOCAL_LABEL: (&str, &str) = ("drover.dev/local", "true");
 /// No spoke is started for a declared cluster whose [`LOCAL_LABEL`] has this value.
-const DARK: &str = "off";
+const DISABLED: &str = "off";
 /// Generated clusters are named `local-1`, `local-2` and so on.
 const LOCAL_PREFIX: &str = "local-";
 /// How many clusters to generate without `--clusters`.
@@ -48,7 +48,7 @@ fn is_local(name: &str) -> bool {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Start {
+pub struct SpokeSpec {
     /// `None` for an in-memory cluster.
     pub kubeconfig: Option<Kubeconfig>,
     /// If false, the cluster's join token adds [`LOCAL_LABEL`].
@@ -58,17 +58,17 @@ pub struct Start {
 /// The spokes to run, by cluster name. Returns `None` until the hub has accepted a commit, because the declared
 /// clusters are unknown before that. `has_joined` tells whether a spoke in the work directory has joined under a name.
 pub fn wanted(
-    status: &Status,
+    status: &StatusResponse,
     has_joined: impl Fn(&str) -> bool,
     count: Option<u16>,
     kubeconfigs: &[Kubeconfig],
-) -> Result<Option<BTreeMap<String, Start>>> {
-    if !status.sources.iter().any(|source| source.commit.is_some()) {
+) -> Result<Option<BTreeMap<String, SpokeSpec>>> {
+    if status.sources.iter().all(|source| source.commit.is_empty()) {
         return Ok(None);
     }
     // A cluster keeps its workloads when its declaration is removed, so its spoke keeps running too.
     let was_declared = |name: &str| has_joined(name) && !is_local(name);
-    let is_disabled = |cluster: &Cluster| cluster.labels.get(LOCAL_LABEL.0).is_some_and(|value| value == DARK);
+    let is_disabled = |cluster: &Cluster| cluster.labels.get(LOCAL_LABEL.0).is_some_and(|value| value == DISABLED);
     let declared: Vec<&str> = status
         .clusters
         .iter()
@@ -86,17 +86,17 @@ pub fn wanted(
     if kubeconfigs.len() > names.len() {
         bail!(
             "got {} kubeconfigs, but the source declares only {}: {}\ndeclare more clusters or pass fewer \
-                 --kubeconfig flags",
+             --kubeconfig flags",
             kubeconfigs.len(),
-            count_of(names.len() as u64, "cluster"),
+            output::count(names.len() as u64, "cluster"),
             names.join(", ")
         );
     }
     let wanted = if kubeconfigs.is_empty() {
-        names.into_iter().map(|name| (name, Start { kubeconfig: None, is_declared })).collect()
+        names.into_iter().map(|name| (name, SpokeSpec { kubeconfig: None, is_declared })).collect()
     } else {
         let start = |(name, kubeconfig): (String, &Kubeconfig)| {
-            (name, Start { kubeconfig: Some(kubeconfig.clone()), is_declared })
+            (name, SpokeSpec { kubeconfig: Some(kubeconfig.clone()), is_declared })
         };
         names.into_iter().zip(kubeconfigs).map(start).collect()
     };

@@ -1,12 +1,11 @@
 //! Defines the events that `drover up` prints, and derives them by comparing two fleet statuses.
 
+use proto_wire::control::{Bundle, Cluster, Source, StatusResponse};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::fleet::short;
-use crate::fleet::status::defect_line;
-use crate::output::{ranking, time};
-use crate::view::{Bundle, Cluster, Source, Status};
+use crate::output::{describe_defect, non_empty, ranking, time};
 
 /// The type of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -109,12 +108,12 @@ impl Event {
     }
 
     #[must_use]
-    pub fn of_cluster(self, cluster: &str) -> Self {
+    pub fn with_cluster(self, cluster: &str) -> Self {
         Self { cluster: Some(cluster.to_owned()), ..self }
     }
 
     #[must_use]
-    pub fn saying(self, message: impl Into<String>) -> Self {
+    pub fn with_message(self, message: impl Into<String>) -> Self {
         Self { message: Some(message.into()), ..self }
     }
 
@@ -142,7 +141,7 @@ impl Event {
 
 /// The events between two statuses, source events first. Pass an empty status as `before` for the first one.
 #[must_use]
-pub fn changes(before: &Status, after: &Status, now_unix_millis: u64) -> Vec<Event> {
+pub fn changes(before: &StatusResponse, after: &StatusResponse, now_unix_millis: u64) -> Vec<Event> {
     let mut events = Vec::new();
     for source in &after.sources {
         let old = before.sources.iter().find(|old| old.source == source.source);
@@ -156,21 +155,19 @@ pub fn changes(before: &Status, after: &Status, now_unix_millis: u64) -> Vec<Eve
 }
 
 fn source_changes(old: Option<&Source>, new: &Source, now: u64, events: &mut Vec<Event>) {
-    if new.commit.is_some() && new.commit != old.and_then(|old| old.commit.clone()) {
-        let event = Event::new(Kind::SourceChanged, now).saying(format!("source {}", new.source));
-        events.push(Event { commit: new.commit.clone(), ..event });
+    if !new.commit.is_empty() && old.is_none_or(|old| old.commit != new.commit) {
+        let event = Event::new(Kind::SourceChanged, now).with_message(format!("source {}", new.source));
+        events.push(Event { commit: non_empty(&new.commit), ..event });
     }
-    if let Some(error) = &new.error
-        && old.and_then(|old| old.error.as_ref()) != Some(error)
-    {
-        events.push(Event::new(Kind::SourceFailed, now).saying(format!("source {}: {error}", new.source)));
+    if !new.error.is_empty() && old.is_none_or(|old| old.error != new.error) {
+        events.push(Event::new(Kind::SourceFailed, now).with_message(format!("source {}: {}", new.source, new.error)));
     }
     for defect in new.defects.iter().filter(|defect| !defect.note) {
         if old.is_some_and(|old| old.defects.contains(defect)) {
             continue;
         }
-        let line = defect_line(&defect.file, defect.line, &defect.message);
-        events.push(Event { bundle: defect.bundle.clone(), ..Event::new(Kind::Defect, now).saying(line) });
+        let line = describe_defect(defect);
+        events.push(Event { bundle: non_empty(&defect.bundle), ..Event::new(Kind::Defect, now).with_message(line) });
     }
 }
 
@@ -178,7 +175,7 @@ fn cluster_changes(old: Option<&Cluster>, new: &Cluster, now: u64, events: &mut 
     let was_connected = old.is_some_and(|old| old.connected);
     if new.connected != was_connected {
         let kind = if new.connected { Kind::ClusterConnected } else { Kind::ClusterDisconnected };
-        events.push(Event::new(kind, now).of_cluster(&new.cluster));
+        events.push(Event::new(kind, now).with_cluster(&new.cluster));
     }
     let old_bundles = old.map_or(&[][..], |old| &old.bundles);
     for bundle in &new.bundles {
@@ -187,7 +184,7 @@ fn cluster_changes(old: Option<&Cluster>, new: &Cluster, now: u64, events: &mut 
     }
     for bundle in old_bundles {
         if !new.bundles.iter().any(|new| new.bundle == bundle.bundle) {
-            let event = Event::new(Kind::BundleRemoved, now).of_cluster(&new.cluster);
+            let event = Event::new(Kind::BundleRemoved, now).with_cluster(&new.cluster);
             events.push(Event { bundle: Some(bundle.bundle.clone()), ..event });
         }
     }
@@ -203,16 +200,16 @@ fn bundle_change(old: Option<&Bundle>, new: &Bundle, cluster: &str, now: u64) ->
     if is_same_content && old.is_some_and(|old| old.commit == new.commit) {
         return None;
     }
-    let why = ranking::why(new);
+
     Some(Event {
         bundle: Some(new.bundle.clone()),
-        commit: new.commit.clone(),
-        variant: new.variant.clone(),
+        commit: non_empty(&new.commit),
+        variant: non_empty(&new.variant),
         sync: Some(new.sync.clone()),
         health: Some(new.health.clone()),
-        message: (!why.is_empty()).then_some(why),
+        message: non_empty(&ranking::main_reason(new)),
         // An offline cluster is reported once, not once per bundle.
         is_minor: is_same_content || new.hold.as_ref().is_some_and(|hold| hold.kind == "offline"),
-        ..Event::new(Kind::BundleChanged, now).of_cluster(cluster)
+        ..Event::new(Kind::BundleChanged, now).with_cluster(cluster)
     })
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use crate::output::shell_word;
+use crate::output::shell_quote;
 
 /// The path and content of each file in `examples/retail`.
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/example.rs"));
@@ -66,7 +66,7 @@ impl Example {
         let file = self.repository.join(FILE_TO_EDIT);
         let (file, message) =
             if file.exists() { (file, "Change the banner") } else { (self.repository.clone(), "Try a change") };
-        (file, format!("git -C {} commit -am \"{message}\"", shell_word(&self.repository)))
+        (file, format!("git -C {} commit -am \"{message}\"", shell_quote(&self.repository)))
     }
 
     fn git(&self, arguments: &[&str]) -> Result<()> {

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use proto_wire::control::CreateJoinToken;
-use proto_wire::control::execute_request::Command as Verb;
+use proto_wire::control::execute_request::Command as HubCommand;
+use proto_wire::control::{CreateJoinToken, StatusResponse};
 use tokio::process::Command;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -15,23 +15,22 @@ use tokio_stream::StreamExt;
 
 use super::Arguments;
 use super::child::{self, Child};
-use super::clusters::{self, Start};
+use super::clusters::{self, SpokeSpec};
 use super::event::{self, Event, Kind};
 use super::example::{self, Example};
-use super::folder::{Folder, last_words};
 use super::replicas;
+use super::reporter::Reporter;
 use super::settled::{self, Reason};
-use super::show::Show;
+use super::work_dir::{WorkDir, last_error};
 use crate::client::Client;
 use crate::context::Context;
 use crate::output::{self, time};
 use crate::programs::Program;
-use crate::view::Status;
 
 /// How often to check the deadline and the child processes.
 const TICK: Duration = Duration::from_millis(500);
 /// Delay before reconnecting a failed watch.
-const WATCH_PAUSE: Duration = Duration::from_millis(300);
+const RECONNECT_DELAY: Duration = Duration::from_millis(300);
 /// Short, because the spoke starts right after its token is created.
 const TOKEN_TTL: Duration = Duration::from_secs(300);
 
@@ -47,24 +46,24 @@ pub enum Outcome {
 
 /// The latest status from the hub, and the error if the watch has failed since.
 #[derive(Clone, Default)]
-struct News {
-    status: Status,
+struct HubState {
+    status: StatusResponse,
     error: Option<String>,
 }
 
 pub struct Fleet {
     arguments: Arguments,
-    folder: Folder,
+    work_dir: WorkDir,
     example: Option<Example>,
     source: String,
-    show: Show,
+    reporter: Reporter,
     hubs: Vec<Child>,
     spokes: Vec<Child>,
     clusters: BTreeSet<String>,
-    news: News,
+    hub_state: HubState,
     has_settled: bool,
-    has_moved: bool,
-    begun_unix_millis: u64,
+    addresses_changed: bool,
+    started_unix_millis: u64,
 }
 
 impl Fleet {
@@ -72,27 +71,27 @@ impl Fleet {
     pub fn prepare(arguments: Arguments) -> Result<Self> {
         Program::Hub.path()?;
         Program::Spoke.path()?;
-        let folder = Folder::open(arguments.dir.as_deref())?;
+        let work_dir = WorkDir::open(arguments.dir.as_deref())?;
         let (source, example) = match &arguments.source {
             Some(source) if !example::is_plain(Path::new(source)) => (absolute(source)?, None),
             files => {
-                let example = Example::create(&folder.source(), files.as_deref().map(Path::new))?;
-                (folder.source().display().to_string(), Some(example))
+                let example = Example::create(&work_dir.source(), files.as_deref().map(Path::new))?;
+                (work_dir.source().display().to_string(), Some(example))
             }
         };
         Ok(Self {
-            show: Show::new(arguments.output.format),
+            reporter: Reporter::new(arguments.output.format),
             arguments,
-            folder,
+            work_dir,
             example,
             source,
             hubs: Vec::new(),
             spokes: Vec::new(),
             clusters: BTreeSet::new(),
-            news: News::default(),
+            hub_state: HubState::default(),
             has_settled: false,
-            has_moved: false,
-            begun_unix_millis: time::now_unix_millis(),
+            addresses_changed: false,
+            started_unix_millis: time::now_unix_millis(),
         })
     }
 
@@ -100,40 +99,40 @@ impl Fleet {
     pub async fn run(&mut self) -> Result<Outcome> {
         let deadline = self.arguments.until_settled.map(|timeout| Instant::now() + timeout);
         let started = Event::new(Kind::Started, time::now_unix_millis());
-        self.show.event(&started.saying(self.folder.path().display().to_string()))?;
+        self.reporter.event(&started.with_message(self.work_dir.path().display().to_string()))?;
         let context = self.start_hub().await?;
-        self.introduce()?;
+        self.print_intro()?;
         let mut client = Client::new(context.clone());
-        let (sender, mut news) = watch::channel(News::default());
-        let watcher = tokio::spawn(follow(Client::new(context), sender));
-        let outcome = self.follow(&mut client, &mut news, deadline).await;
+        let (sender, mut hub_state) = watch::channel(HubState::default());
+        let watcher = tokio::spawn(watch_status(Client::new(context), sender));
+        let outcome = self.supervise(&mut client, &mut hub_state, deadline).await;
         watcher.abort();
         outcome
     }
 
-    async fn follow(
+    async fn supervise(
         &mut self,
         client: &mut Client,
-        news: &mut watch::Receiver<News>,
+        hub_state: &mut watch::Receiver<HubState>,
         deadline: Option<Instant>,
     ) -> Result<Outcome> {
         let mut tick = tokio::time::interval(TICK);
         loop {
             tokio::select! {
-                changed = news.changed() => changed.context("the task that watches the hub has stopped")?,
+                changed = hub_state.changed() => changed.context("the task that watches the hub has stopped")?,
                 _ = tick.tick() => {}
             }
-            self.look_after_programs()?;
-            let latest = news.borrow_and_update().clone();
-            self.take(latest)?;
+            self.reap_children()?;
+            let latest = hub_state.borrow_and_update().clone();
+            self.update(latest)?;
             self.start_spokes(client).await?;
             let reasons = self.reasons();
-            self.note_settled(reasons.is_empty())?;
-            self.show.state(&self.news.status, &self.clusters)?;
+            self.report_settled(reasons.is_empty())?;
+            self.reporter.state(&self.hub_state.status, &self.clusters)?;
             match deadline {
                 Some(_) if reasons.is_empty() => return Ok(Outcome::Settled),
                 Some(deadline) if Instant::now() >= deadline => {
-                    return Ok(Outcome::NotSettled(self.with_last_words(reasons)));
+                    return Ok(Outcome::NotSettled(self.with_spoke_errors(reasons)));
                 }
                 _ => {}
             }
@@ -145,33 +144,33 @@ impl Fleet {
         let count = usize::from(self.arguments.replicas);
         let mut addresses = Vec::new();
         // Start every existing replica, even if fewer were requested, because the hub needs a majority of them.
-        for number in 1..=count.max(self.folder.replicas()) {
-            let dir = self.folder.replica(number);
+        for number in 1..=count.max(self.work_dir.replicas()) {
+            let dir = self.work_dir.replica(number);
             let is_new = !dir.exists();
-            if number == 1 && !self.folder.context().exists() {
-                replicas::init(&dir, &self.folder).await?;
+            if number == 1 && !self.work_dir.context().exists() {
+                replicas::init(&dir, &self.work_dir).await?;
             } else if is_new {
-                replicas::join(&dir, &self.folder).await?;
+                replicas::join(&dir, &self.work_dir).await?;
             }
-            let (child, address) = replicas::start(number, self.run_hub(&dir)?, &self.folder).await?;
+            let (child, address) = replicas::start(number, self.hub_command(&dir)?, &self.work_dir).await?;
             self.hubs.push(child);
             addresses.push(address);
             if is_new {
                 // The next replica joins through the ones that are already running.
-                Context::load(Some(&self.folder.context()))?.move_to(addresses.clone())?;
+                Context::load(Some(&self.work_dir.context()))?.set_addresses(addresses.clone())?;
             }
         }
-        let mut context = Context::load(Some(&self.folder.context()))?;
-        self.has_moved = context.move_to(addresses.clone())?;
+        let mut context = Context::load(Some(&self.work_dir.context()))?;
+        self.addresses_changed = context.set_addresses(addresses.clone())?;
         let event = Event::new(Kind::Ready, time::now_unix_millis());
-        self.show.event(&event.saying(format!("hub {} at {}", context.hub_id, addresses.join(", "))))?;
+        self.reporter.event(&event.with_message(format!("hub {} at {}", context.hub_id, addresses.join(", "))))?;
         Ok(context)
     }
 
-    fn run_hub(&self, dir: &Path) -> Result<Command> {
+    fn hub_command(&self, dir: &Path) -> Result<Command> {
         let mut command = Command::new(Program::Hub.path()?);
         command.arg("run").arg("--dir").arg(dir);
-        command.args(["--listen", "127.0.0.1:0", "--print-ready", &die_with_us()]);
+        command.args(["--listen", "127.0.0.1:0", "--print-ready", &die_with_parent_flag()]);
         command.arg("--source").arg(&self.source);
         match &self.arguments.reference {
             Some(reference) => command.arg("--ref").arg(reference),
@@ -180,19 +179,19 @@ impl Fleet {
         if let Some(path) = &self.arguments.path {
             command.arg("--path").arg(path);
         }
-        command.args(self.arguments.renders.arguments());
+        command.args(self.arguments.render_options.arguments());
         Ok(command)
     }
 
     /// Prints the paths in use and suggests what to try, on stderr or above the live table.
-    fn introduce(&mut self) -> Result<()> {
-        let folder = self.folder.path().display();
-        let shell = output::shell_word;
+    fn print_intro(&mut self) -> Result<()> {
+        let work_dir = self.work_dir.path().display();
+        let shell = output::shell_quote;
         let retention =
-            if self.folder.is_temporary() { "deleted on exit unless you pass --dir" } else { "kept on exit" };
+            if self.work_dir.is_temporary() { "deleted on exit unless you pass --dir" } else { "kept on exit" };
         let mut text =
-            format!("\nWork folder  {folder} (contains the logs; {retention})\nSource       {}\n", self.source);
-        if self.folder.is_temporary() && !self.arguments.kubeconfigs.is_empty() {
+            format!("\nWork folder  {work_dir} (contains the logs; {retention})\nSource       {}\n", self.source);
+        if self.work_dir.is_temporary() && !self.arguments.kubeconfigs.is_empty() {
             text.push_str(
                 "A real cluster stays bound to its first hub and rejects any other. Pass --dir to reuse this hub.\n",
             );
@@ -202,24 +201,24 @@ impl Fleet {
             let lines = [format!("  edit    {}", file.display()), format!("  commit  {commit}")];
             let title = "Commit a change and watch it deploy:".to_owned();
             text.push_str(&format!("\n{title}\n{}\n", lines.join("\n")));
-            self.show.keep_in_sight([vec![String::new(), title], lines.to_vec()].concat());
+            self.reporter.set_hint([vec![String::new(), title], lines.to_vec()].concat());
         }
         let binary = std::env::current_exe().context("cannot determine the path of the drover binary")?;
         text.push_str(&format!(
             "\nIn another terminal:\n  export DROVER_CONTEXT={}\n  {} status\n\nPress Ctrl-C to stop the fleet.\n",
-            shell(&self.folder.context()),
+            shell(&self.work_dir.context()),
             shell(&binary)
         ));
-        self.show.tell(&text)
+        self.reporter.message(&text)
     }
 
     /// Reports processes that have exited. Fails if no hub replica is left; a dead spoke only shows as disconnected.
-    fn look_after_programs(&mut self) -> Result<()> {
+    fn reap_children(&mut self) -> Result<()> {
         let mut replicas = Vec::new();
         for mut replica in std::mem::take(&mut self.hubs) {
-            match replica.death() {
+            match replica.exit_report() {
                 Some(message) if replicas.is_empty() && self.arguments.replicas == 1 => return Err(anyhow!(message)),
-                Some(message) => self.show.tell(&message)?,
+                Some(message) => self.reporter.message(&message)?,
                 None => replicas.push(replica),
             }
         }
@@ -229,12 +228,12 @@ impl Fleet {
         }
         let mut running = Vec::new();
         for mut spoke in std::mem::take(&mut self.spokes) {
-            match spoke.death() {
+            match spoke.exit_report() {
                 Some(message) => {
-                    let event = Event::new(Kind::Died, time::now_unix_millis()).of_cluster(spoke.name());
+                    let event = Event::new(Kind::Died, time::now_unix_millis()).with_cluster(spoke.name());
                     let headline = message.lines().next().unwrap_or_default();
-                    self.show.event(&event.saying(headline.trim_start_matches(spoke.name()).trim_start()))?;
-                    self.show.tell(&message)?;
+                    self.reporter.event(&event.with_message(headline.trim_start_matches(spoke.name()).trim_start()))?;
+                    self.reporter.message(&message)?;
                 }
                 None => running.push(spoke),
             }
@@ -244,115 +243,119 @@ impl Fleet {
     }
 
     /// Stores the new status and reports what changed.
-    fn take(&mut self, news: News) -> Result<()> {
-        for event in event::changes(&self.news.status, &news.status, time::now_unix_millis()) {
-            self.show.event(&event)?;
+    fn update(&mut self, hub_state: HubState) -> Result<()> {
+        for event in event::changes(&self.hub_state.status, &hub_state.status, time::now_unix_millis()) {
+            self.reporter.event(&event)?;
         }
-        self.news = news;
+        self.hub_state = hub_state;
         Ok(())
     }
 
     /// Starts a spoke for each cluster that has none, including clusters that later commits add.
     async fn start_spokes(&mut self, client: &mut Client) -> Result<()> {
         let Arguments { clusters: count, kubeconfigs, .. } = &self.arguments;
-        let has_joined = |name: &str| self.folder.has_joined(name);
-        let wanted = clusters::wanted(&self.news.status, has_joined, *count, kubeconfigs)?;
+        let has_joined = |name: &str| self.work_dir.has_joined(name);
+        let wanted = clusters::wanted(&self.hub_state.status, has_joined, *count, kubeconfigs)?;
         let Some(wanted) = wanted else { return Ok(()) };
         let is_first = self.clusters.is_empty() && self.spokes.is_empty();
-        if is_first && count.is_some() && wanted.values().any(|start| start.is_declared) {
-            self.show.tell("--clusters is ignored because the source declares its own clusters")?;
+        if is_first && count.is_some() && wanted.values().any(|spec| spec.is_declared) {
+            self.reporter.message("--clusters is ignored because the source declares its own clusters")?;
         }
-        let missing: BTreeMap<String, Start> =
+        let missing: BTreeMap<String, SpokeSpec> =
             wanted.into_iter().filter(|(name, _)| !self.clusters.contains(name)).collect();
-        for (name, start) in missing {
+        for (name, spec) in missing {
             // Start at most one spoke per kubeconfig; with --dir, an earlier run may have used other clusters.
             if !kubeconfigs.is_empty() && self.clusters.len() == kubeconfigs.len() {
                 break;
             }
-            let needs_token = self.has_moved || !self.folder.has_joined(&name);
-            let token = if needs_token { Some(join_token(client, &name, &start).await?) } else { None };
-            let spoke = start_spoke(&self.folder, &name, &start, token)?;
+            let needs_token = self.addresses_changed || !self.work_dir.has_joined(&name);
+            let token = if needs_token { Some(join_token(client, &name, &spec).await?) } else { None };
+            let spoke = start_spoke(&self.work_dir, &name, &spec, token)?;
             self.spokes.push(spoke);
-            self.show.event(&Event::new(Kind::ClusterStarted, time::now_unix_millis()).of_cluster(&name))?;
+            self.reporter.event(&Event::new(Kind::ClusterStarted, time::now_unix_millis()).with_cluster(&name))?;
             self.clusters.insert(name);
         }
         Ok(())
     }
 
     fn reasons(&self) -> Vec<Reason> {
-        match &self.news.error {
+        match &self.hub_state.error {
             Some(error) => vec![Reason { cluster: None, message: error.clone() }],
-            None => settled::missing(&self.news.status, &self.clusters, self.begun_unix_millis),
+            None => settled::unsettled_reasons(&self.hub_state.status, &self.clusters, self.started_unix_millis),
         }
     }
 
     /// Adds the spoke's last logged error to each disconnected cluster, because a temporary log is about to be deleted.
-    fn with_last_words(&self, mut reasons: Vec<Reason>) -> Vec<Reason> {
-        let is_connected =
-            |name: &str| self.news.status.clusters.iter().any(|cluster| cluster.cluster == name && cluster.connected);
+    fn with_spoke_errors(&self, mut reasons: Vec<Reason>) -> Vec<Reason> {
+        let is_connected = |name: &str| {
+            self.hub_state.status.clusters.iter().any(|cluster| cluster.cluster == name && cluster.connected)
+        };
         for reason in &mut reasons {
             let name = reason.cluster.as_deref().filter(|name| !is_connected(name));
-            if let Some(error) = name.and_then(|name| last_words(&self.folder.log(name))) {
+            if let Some(error) = name.and_then(|name| last_error(&self.work_dir.log(name))) {
                 reason.message.push_str(&format!("; last error in the spoke's log: {error}"));
             }
         }
         reasons
     }
 
-    fn note_settled(&mut self, has_settled: bool) -> Result<()> {
+    fn report_settled(&mut self, has_settled: bool) -> Result<()> {
         if has_settled != self.has_settled {
             let kind = if has_settled { Kind::Settled } else { Kind::Unsettled };
             self.has_settled = has_settled;
-            self.show.event(&Event::new(kind, time::now_unix_millis()))?;
+            self.reporter.event(&Event::new(kind, time::now_unix_millis()))?;
         }
         Ok(())
     }
 
     /// Stops the spokes, then the hub, and reports the outcome.
-    pub async fn end(mut self, outcome: &Result<Outcome>, hurry: impl Future<Output = ()>) -> Result<ExitCode> {
+    pub async fn stop(mut self, outcome: &Result<Outcome>, force: impl Future<Output = ()>) -> Result<ExitCode> {
         let groups = vec![std::mem::take(&mut self.spokes), std::mem::take(&mut self.hubs)];
-        child::end(groups, hurry).await;
+        child::stop(groups, force).await;
         let ended = Event::new(Kind::Ended, time::now_unix_millis());
         let code = match outcome {
             Ok(Outcome::Interrupted) if self.arguments.until_settled.is_some() => {
-                self.show.event(&ended.saying("interrupted before the fleet settled"))?;
+                self.reporter.event(&ended.with_message("interrupted before the fleet settled"))?;
                 ExitCode::FAILURE
             }
             Ok(Outcome::Interrupted) => {
-                self.show.event(&ended)?;
+                self.reporter.event(&ended)?;
                 ExitCode::SUCCESS
             }
             Ok(Outcome::Settled) => {
-                self.show.event(&ended.saying("settled"))?;
+                self.reporter.event(&ended.with_message("settled"))?;
                 ExitCode::SUCCESS
             }
             Ok(Outcome::NotSettled(reasons)) => {
-                self.tell_reasons(reasons)?;
-                self.show.event(&ended.saying("not settled in time"))?;
+                self.report_unsettled(reasons)?;
+                self.reporter.event(&ended.with_message("not settled in time"))?;
                 ExitCode::FAILURE
             }
             Err(error) => {
-                self.show.event(&ended.saying(error.to_string().lines().next().unwrap_or_default()))?;
+                self.reporter.event(&ended.with_message(error.to_string().lines().next().unwrap_or_default()))?;
                 ExitCode::FAILURE
             }
         };
-        let is_kept = !self.folder.is_temporary();
-        let folder = self.folder.path().to_path_buf();
-        self.folder.close()?;
+        let is_kept = !self.work_dir.is_temporary();
+        let work_dir = self.work_dir.path().to_path_buf();
+        self.work_dir.close()?;
         if is_kept {
-            output::tell(&format!("The fleet has stopped. Restart it with --dir {}.", output::shell_word(&folder)));
+            output::write_stderr(&format!(
+                "The fleet has stopped. Restart it with --dir {}.",
+                output::shell_quote(&work_dir)
+            ));
         }
         Ok(code)
     }
 
-    fn tell_reasons(&mut self, reasons: &[Reason]) -> Result<()> {
+    fn report_unsettled(&mut self, reasons: &[Reason]) -> Result<()> {
         for reason in reasons {
-            let event = Event::new(Kind::Unsettled, time::now_unix_millis()).saying(&reason.message);
-            self.show.event(&Event { cluster: reason.cluster.clone(), ..event })?;
+            let event = Event::new(Kind::Unsettled, time::now_unix_millis()).with_message(&reason.message);
+            self.reporter.event(&Event { cluster: reason.cluster.clone(), ..event })?;
         }
-        output::tell("drover: the fleet has not settled in time:");
+        output::write_stderr("drover: the fleet has not settled in time:");
         for reason in reasons {
-            output::tell(&format!("  {reason}"));
+            output::write_stderr(&format!("  {reason}"));
         }
         Ok(())
     }
@@ -374,21 +377,21 @@ fn absolute(source: &str) -> Result<String> {
 }
 
 /// Creates a single-use token. A spoke that has already joined needs one only if the hub's address has changed.
-async fn join_token(client: &mut Client, name: &str, start: &Start) -> Result<String> {
+async fn join_token(client: &mut Client, name: &str, spec: &SpokeSpec) -> Result<String> {
     let (key, value) = clusters::LOCAL_LABEL;
     let token = CreateJoinToken {
-        labels: if start.is_declared { BTreeMap::new() } else { [(key.to_owned(), value.to_owned())].into() },
+        labels: if spec.is_declared { BTreeMap::new() } else { [(key.to_owned(), value.to_owned())].into() },
         names: vec![name.to_owned()],
         uses: 1,
         ttl_secs: TOKEN_TTL.as_secs(),
     };
-    Ok(client.execute(Verb::CreateJoinToken(token), "drover up").await?.token)
+    Ok(client.execute(HubCommand::CreateJoinToken(token), "drover up").await?.token)
 }
 
-fn start_spoke(folder: &Folder, name: &str, start: &Start, token: Option<String>) -> Result<Child> {
+fn start_spoke(work_dir: &WorkDir, name: &str, spec: &SpokeSpec, token: Option<String>) -> Result<Child> {
     let mut command = Command::new(Program::Spoke.path()?);
-    command.arg("--dir").arg(folder.spoke(name)).args(["--cluster", name, &die_with_us()]);
-    match &start.kubeconfig {
+    command.arg("--dir").arg(work_dir.spoke(name)).args(["--cluster", name, &die_with_parent_flag()]);
+    match &spec.kubeconfig {
         None => {
             command.arg("--memory");
         }
@@ -403,17 +406,17 @@ fn start_spoke(folder: &Folder, name: &str, start: &Start, token: Option<String>
         // Passed in the environment, because every local process can read command-line arguments.
         command.env("DROVER_TOKEN", token);
     }
-    Child::start(name, command, &folder.log(name), false)
+    Child::start(name, command, &work_dir.log(name), false)
 }
 
 /// Publishes the hub's status to `sender`, reconnecting until the task is aborted.
-async fn follow(mut client: Client, sender: watch::Sender<News>) {
+async fn watch_status(mut client: Client, sender: watch::Sender<HubState>) {
     loop {
         let error = match client.watch(&[], &[]).await {
             Ok(mut stream) => loop {
                 match stream.next().await {
-                    Some(Ok(answer)) => {
-                        sender.send_replace(News { status: answer.into(), error: None });
+                    Some(Ok(status)) => {
+                        sender.send_replace(HubState { status, error: None });
                     }
                     Some(Err(status)) => break format!("the hub closed the status stream: {}", status.message()),
                     None => break "the hub closed the status stream".to_owned(),
@@ -421,12 +424,12 @@ async fn follow(mut client: Client, sender: watch::Sender<News>) {
             },
             Err(error) => error.to_string(),
         };
-        sender.send_modify(|news| news.error = Some(error));
-        tokio::time::sleep(WATCH_PAUSE).await;
+        sender.send_modify(|hub_state| hub_state.error = Some(error));
+        tokio::time::sleep(RECONNECT_DELAY).await;
     }
 }
 
 /// The flag that makes a child exit with this process. The pid lets the child detect that it was already orphaned.
-pub(super) fn die_with_us() -> String {
+pub(super) fn die_with_parent_flag() -> String {
     format!("--die-with-parent={}", std::process::id())
 }

@@ -5,11 +5,11 @@ pub mod clusters;
 pub mod event;
 pub mod example;
 pub mod fleet;
-pub mod folder;
 pub mod replicas;
+pub mod reporter;
 pub mod settled;
-pub mod show;
 pub mod table;
+pub mod work_dir;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -18,9 +18,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::checkout::Renders;
+use crate::checkout::RenderOptions;
 use crate::output::Output;
-use crate::output::time::parse_span;
+use crate::output::time::parse_duration;
 use clusters::Kubeconfig;
 use fleet::{Fleet, Outcome};
 
@@ -50,10 +50,10 @@ pub struct Arguments {
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     /// Exit 0 as soon as every cluster matches Git and is healthy, or exit 1 after this timeout
-    #[arg(long, value_name = "DURATION", value_parser = parse_span)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     until_settled: Option<Duration>,
     #[command(flatten)]
-    renders: Renders,
+    render_options: RenderOptions,
     #[command(flatten)]
     output: Output,
 }
@@ -66,7 +66,7 @@ pub async fn run(arguments: Arguments) -> Result<ExitCode> {
         () = signals.next() => Ok(Outcome::Interrupted),
     };
     // A second Ctrl-C kills the children immediately.
-    let code = fleet.end(&outcome, signals.next()).await;
+    let code = fleet.stop(&outcome, signals.next()).await;
     // An error from the run takes precedence over an error from the shutdown.
     outcome?;
     code

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use proto_wire::control::AddReplica;
-use proto_wire::control::execute_request::Command as Verb;
+use proto_wire::control::execute_request::Command as HubCommand;
 use tokio::process::Command;
 
 use super::child::Child;
-use super::fleet::die_with_us;
-use super::folder::{Folder, tail};
+use super::fleet::die_with_parent_flag;
+use super::work_dir::{WorkDir, tail};
 use crate::client::Client;
 use crate::context::Context;
 use crate::programs::Program;
@@ -23,26 +23,27 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const TOKEN_TTL_SECS: u64 = 300;
 
 /// Creates the hub and its first replica.
-pub async fn init(dir: &Path, folder: &Folder) -> Result<()> {
+pub async fn init(dir: &Path, work_dir: &WorkDir) -> Result<()> {
     let mut command = Command::new(Program::Hub.path()?);
-    command.arg("init").arg("--dir").arg(dir).arg("--context").arg(folder.context());
-    carry_out(command, &folder.log("hub-init")).await
+    command.arg("init").arg("--dir").arg(dir).arg("--context").arg(work_dir.context());
+    run_setup(command, &work_dir.log("hub-init")).await
 }
 
 /// Adds a replica to the running hub.
-pub async fn join(dir: &Path, folder: &Folder) -> Result<()> {
-    let mut client = Client::new(Context::load(Some(&folder.context()))?);
-    let token = client.execute(Verb::AddReplica(AddReplica { ttl_secs: TOKEN_TTL_SECS }), "drover up").await?.token;
+pub async fn join(dir: &Path, work_dir: &WorkDir) -> Result<()> {
+    let mut client = Client::new(Context::load(Some(&work_dir.context()))?);
+    let token =
+        client.execute(HubCommand::AddReplica(AddReplica { ttl_secs: TOKEN_TTL_SECS }), "drover up").await?.token;
     let mut command = Command::new(Program::Hub.path()?);
     command.arg("join").arg("--dir").arg(dir);
     // Passed in the environment, because every local process can read command-line arguments.
     command.env("DROVER_REPLICA_TOKEN", token);
-    carry_out(command, &folder.log("hub-join")).await
+    run_setup(command, &work_dir.log("hub-join")).await
 }
 
-async fn carry_out(mut command: Command, log: &Path) -> Result<()> {
+async fn run_setup(mut command: Command, log: &Path) -> Result<()> {
     let file = File::create(log).with_context(|| format!("cannot write {}", log.display()))?;
-    command.args(["--advertise", "127.0.0.1:0", &die_with_us()]);
+    command.args(["--advertise", "127.0.0.1:0", &die_with_parent_flag()]);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(file).kill_on_drop(true);
     let status = command.status().await.context("cannot run drover-hub")?;
     if !status.success() {
@@ -52,9 +53,9 @@ async fn carry_out(mut command: Command, log: &Path) -> Result<()> {
 }
 
 /// Starts a replica, waits until it is ready and returns its address.
-pub async fn start(number: usize, command: Command, folder: &Folder) -> Result<(Child, String)> {
+pub async fn start(number: usize, command: Command, work_dir: &WorkDir) -> Result<(Child, String)> {
     let name = if number == 1 { "hub".to_owned() } else { format!("hub-{number}") };
-    let mut child = Child::start(&name, command, &folder.log(&name), true)?;
+    let mut child = Child::start(&name, command, &work_dir.log(&name), true)?;
     let line = child.first_line(READY_TIMEOUT).await?;
     let ready: serde_json::Value = serde_json::from_str(&line).context("the hub's ready line is not valid JSON")?;
     let address = ready["address"].as_str().context("the hub's ready line has no address")?;

@@ -1,104 +1,101 @@
-//! The live table: as many bundles as there is room for, what matters first, the rest folded into a line for each
-//! cluster. Pure.
+//! Builds the live table of `drover up`. If it does not fit the terminal, the most urgent bundles keep their own rows
+//! and the rest are folded into one row per cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use proto_wire::control::{Bundle, Cluster, StatusResponse};
 
 use crate::fleet::{short, tone};
 use crate::output::ranking::{self, Rank};
 use crate::output::table::{Cell, Look, Table, Tone};
-use crate::output::time;
-use crate::view::{Bundle, Cluster, Status};
 
-/// The table of these clusters in at most `height` lines, if they have room for a line each.
+/// A healthy bundle that changed this recently keeps its own row if there is room.
+const RECENT_MILLIS: u64 = 30_000;
+
+/// Formats the table in at most `height` lines, but with at least one row per cluster.
 #[must_use]
-pub fn lines(status: &Status, clusters: &BTreeSet<String>, height: usize, look: Look) -> Vec<String> {
+pub fn lines(status: &StatusResponse, clusters: &BTreeSet<String>, height: usize, display: Look) -> Vec<String> {
     let shown: Vec<&Cluster> = status.clusters.iter().filter(|cluster| clusters.contains(&cluster.cluster)).collect();
-    let apart = shown_apart(&shown, height.saturating_sub(1), look.now_unix_millis);
-    let mut table = Table::new(&["CLUSTER", "BUNDLE", "COMMIT", "SYNC", "HEALTH", "AGE", "WHY"]);
+    let unfolded = unfolded_bundles(&shown, height.saturating_sub(1), display.now_unix_millis);
+    let mut table = Table::new(&["CLUSTER", "BUNDLE", "COMMIT", "SYNC", "HEALTH", "AGE", "REASON"]);
     for cluster in shown {
-        let is_apart = |bundle: &&Bundle| {
-            apart.get(cluster.cluster.as_str()).is_some_and(|names| names.contains(bundle.bundle.as_str()))
+        let has_own_row = |bundle: &&Bundle| {
+            unfolded.get(cluster.cluster.as_str()).is_some_and(|names| names.contains(bundle.bundle.as_str()))
         };
-        let (listed, folded): (Vec<&Bundle>, Vec<&Bundle>) = cluster.bundles.iter().partition(is_apart);
+        let (listed, folded): (Vec<&Bundle>, Vec<&Bundle>) = cluster.bundles.iter().partition(has_own_row);
         for bundle in &listed {
-            table.push(row(cluster, bundle, look));
+            table.push(row(cluster, bundle, display));
         }
         if !folded.is_empty() || listed.is_empty() {
-            table.push(folded_row(cluster, &folded, !listed.is_empty(), look));
+            table.push(folded_row(cluster, &folded, !listed.is_empty(), display));
         }
     }
-    table.lines(look)
+    table.lines(display)
 }
 
-/// What changed within this time is not folded, in milliseconds, if there is room.
-const NEWS_MILLIS: u64 = 30_000;
-
-/// The bundles that get a line of their own, by cluster: all if they fit, else the worst and then the newest, as many
-/// as there is room for beside one line for each cluster.
-fn shown_apart<'a>(
+/// The bundles that get their own row, by cluster. If not all fit, one row is reserved for each cluster, and the
+/// remaining rows go to the most urgent bundles, most recently changed first.
+fn unfolded_bundles<'a>(
     clusters: &[&'a Cluster],
     height: usize,
     now_unix_millis: u64,
 ) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
-    let mut all: Vec<(Rank, u64, &Cluster, &Bundle)> = Vec::new();
+    let mut all: Vec<(Rank, &Cluster, &Bundle)> = Vec::new();
     for cluster in clusters {
-        let entry = |bundle: &'a Bundle| {
-            let since = bundle.since_unix_millis.unwrap_or(0);
-            (ranking::of_bundle(bundle, cluster.connected), u64::MAX - since, *cluster, bundle)
-        };
-        all.extend(cluster.bundles.iter().map(entry));
+        let ranked = |bundle| (ranking::bundle_rank(bundle, cluster.connected), *cluster, bundle);
+        all.extend(cluster.bundles.iter().map(ranked));
     }
-    let lines_needed = all.len() + clusters.iter().filter(|cluster| cluster.bundles.is_empty()).count();
-    let mut room = all.len();
-    if lines_needed > height {
-        room = height.saturating_sub(clusters.len());
-        let news_begin = now_unix_millis.saturating_sub(NEWS_MILLIS);
-        all.retain(|(rank, newest_first, ..)| *rank != Rank::Fine || u64::MAX - newest_first >= news_begin);
+    let rows_needed = all.len() + clusters.iter().filter(|cluster| cluster.bundles.is_empty()).count();
+    let mut free_rows = all.len();
+    if rows_needed > height {
+        free_rows = height.saturating_sub(clusters.len());
+        let recent = now_unix_millis.saturating_sub(RECENT_MILLIS);
+        all.retain(|(rank, _, bundle)| *rank != Rank::Healthy || bundle.since_unix_millis >= recent);
     }
-    all.sort_by_key(|(rank, newest_first, ..)| (*rank, *newest_first));
-    let mut apart: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for (_, _, cluster, bundle) in all.into_iter().take(room) {
-        apart.entry(&cluster.cluster).or_default().insert(&bundle.bundle);
+    all.sort_by_key(|(rank, _, bundle)| (*rank, std::cmp::Reverse(bundle.since_unix_millis)));
+    let mut unfolded: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for (_, cluster, bundle) in all.into_iter().take(free_rows) {
+        unfolded.entry(&cluster.cluster).or_default().insert(&bundle.bundle);
     }
-    apart
+    unfolded
 }
 
-fn row(cluster: &Cluster, bundle: &Bundle, look: Look) -> Vec<Cell> {
-    let age = bundle.since_unix_millis.map(|since| time::age(since, look.now_unix_millis));
+fn row(cluster: &Cluster, bundle: &Bundle, display: Look) -> Vec<Cell> {
     vec![
         name(cluster),
         Cell::from(&bundle.bundle),
-        Cell::or_dash(bundle.commit.as_deref().map(short)),
+        Cell::or_dash(Some(short(&bundle.commit))),
         Cell::new(&bundle.sync, tone(&bundle.sync)),
         Cell::new(&bundle.health, tone(&bundle.health)),
-        Cell::or_dash(age.as_deref()),
-        Cell::from(ranking::why(bundle)),
+        Cell::age(bundle.since_unix_millis, display),
+        Cell::from(ranking::main_reason(bundle)),
     ]
 }
 
-/// What the folded bundles have in common; where they differ, the worst of them.
-fn folded_row(cluster: &Cluster, folded: &[&Bundle], has_others: bool, look: Look) -> Vec<Cell> {
-    let worst = folded.iter().min_by_key(|bundle| ranking::of_bundle(bundle, cluster.connected));
+/// Summarizes the folded bundles by the state of the worst one. The commit is shown only if they all share it.
+fn folded_row(cluster: &Cluster, folded: &[&Bundle], has_others: bool, display: Look) -> Vec<Cell> {
+    let worst = folded.iter().min_by_key(|bundle| ranking::bundle_rank(bundle, cluster.connected));
     let Some(worst) = worst else {
-        let why = cluster.hold.as_deref().unwrap_or(if cluster.connected { "no bundle selects it" } else { "" });
+        let is_untargeted = cluster.hold.is_empty() && cluster.connected;
+        let reason = if is_untargeted { "no bundle targets this cluster" } else { &cluster.hold };
         let dash = || Cell::or_dash(None);
-        return vec![name(cluster), dash(), dash(), dash(), dash(), dash(), Cell::from(why)];
+        return vec![name(cluster), dash(), dash(), dash(), dash(), dash(), Cell::from(reason)];
     };
-    let what = match (folded.len(), has_others) {
+    let label = match (folded.len(), has_others) {
         (1, _) => worst.bundle.clone(),
         (count, true) => format!("{count} others"),
         (count, false) => format!("{count} bundles"),
     };
-    let commit = worst.commit.as_deref().filter(|_| folded.iter().all(|bundle| bundle.commit == worst.commit));
-    let newest = folded.iter().filter_map(|bundle| bundle.since_unix_millis).max();
+    let is_same_commit = folded.iter().all(|bundle| bundle.commit == worst.commit);
+    let newest = folded.iter().map(|bundle| bundle.since_unix_millis).max().unwrap_or_default();
     vec![
         name(cluster),
-        Cell::new(what, Tone::Faint),
-        Cell::or_dash(commit.map(short)),
+        Cell::new(label, Tone::Faint),
+        Cell::or_dash(is_same_commit.then(|| short(&worst.commit))),
         Cell::new(&worst.sync, tone(&worst.sync)),
         Cell::new(&worst.health, tone(&worst.health)),
-        Cell::or_dash(newest.map(|since| time::age(since, look.now_unix_millis)).as_deref()),
-        Cell::from(ranking::why(worst)),
+        Cell::age(newest, display),
+        Cell::from(ranking::main_reason(worst)),
     ]
 }
 

@@ -1,4 +1,4 @@
-//! Deltas and what is in them: entries, assignments, variables, permits, parts.
+//! Converts deltas, their entries, and variant and body parts to and from protobuf.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use proto_model::delta::{BodyPart, Delta, VariantPart};
 use proto_model::name::check_full_bundle;
 use proto_model::{Assignment, Digest, GroupKind, Permit, Value, Variables, limits};
 
-use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, some_text};
+use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, required_text};
 use crate::sync as msg;
 
 impl From<&Delta> for msg::Delta {
@@ -36,15 +36,15 @@ impl TryFrom<msg::Delta> for Delta {
         at_most("delta.fence_mac", delta.fence_mac.len(), limits::FENCE_MAC_BYTES_MAX)?;
         at_most("delta.set", delta.set.len(), limits::BUNDLES_PER_CLUSTER_MAX)?;
         let mut set = BTreeMap::new();
-        let mut named = BTreeSet::new();
+        let mut seen = BTreeSet::new();
         for entry in delta.set {
             let (bundle, entry) = read_entry(entry)?;
-            distinct("delta.set", &mut named, &bundle)?;
+            check_unique("delta.set", &mut seen, &bundle)?;
             set.insert(bundle, entry);
         }
         for bundle in &delta.forget {
             check_full_bundle(bundle)?;
-            distinct("delta.forget", &mut named, bundle)?;
+            check_unique("delta.forget", &mut seen, bundle)?;
         }
         Ok(Self {
             fence: fence.try_into()?,
@@ -57,8 +57,8 @@ impl TryFrom<msg::Delta> for Delta {
     }
 }
 
-fn distinct(field: &'static str, named: &mut BTreeSet<String>, name: &str) -> Result<(), WireError> {
-    if named.insert(name.to_owned()) { Ok(()) } else { Err(WireError::Twice { field, name: name.to_owned() }) }
+fn check_unique(field: &'static str, seen: &mut BTreeSet<String>, name: &str) -> Result<(), WireError> {
+    if seen.insert(name.to_owned()) { Ok(()) } else { Err(WireError::Twice { field, name: name.to_owned() }) }
 }
 
 pub(super) fn write_entry(bundle: &str, entry: &Entry) -> msg::Entry {
@@ -119,13 +119,13 @@ fn read_variables(variables: Vec<msg::Variable>) -> Result<Variables, WireError>
     use msg::variable::Value as Wire;
     let mut table = BTreeMap::new();
     for variable in variables {
-        let name = some_text("variable.name", variable.name, limits::VARIABLE_BYTES_MAX)?;
+        let name = required_text("variable.name", variable.name, limits::VARIABLE_BYTES_MAX)?;
         let value = match required("variable.value", variable.value)? {
             Wire::Text(text) => {
                 at_most("variable.text", text.len(), limits::VARIABLE_BYTES_MAX)?;
                 Value::Text(text)
             }
-            Wire::Number(text) => Value::Number(some_text("variable.number", text, limits::NUMBER_BYTES_MAX)?),
+            Wire::Number(text) => Value::Number(required_text("variable.number", text, limits::NUMBER_BYTES_MAX)?),
             Wire::Boolean(value) => Value::Bool(value),
         };
         if table.insert(name.clone(), value).is_some() {
@@ -174,7 +174,7 @@ impl TryFrom<msg::VariantPart> for VariantPart {
 
     fn try_from(part: msg::VariantPart) -> Result<Self, WireError> {
         let (digest, base) = read_part(&part.digest, &part.base)?;
-        Ok(Self { digest, base, bytes: some_data(&part.data)? })
+        Ok(Self { digest, base, bytes: required_data(&part.data)? })
     }
 }
 
@@ -193,14 +193,14 @@ impl TryFrom<msg::BodyPart> for BodyPart {
 
     fn try_from(part: msg::BodyPart) -> Result<Self, WireError> {
         let (digest, base) = read_part(&part.digest, &part.base)?;
-        Ok(Self { digest, base, bytes: some_data(&part.data)? })
+        Ok(Self { digest, base, bytes: required_data(&part.data)? })
     }
 }
 
-fn read_part(own: &[u8], base: &[u8]) -> Result<(Digest, Option<Digest>), WireError> {
-    Ok((digest("part.digest", own)?, optional_digest("part.base", base)?))
+fn read_part(part_digest: &[u8], base: &[u8]) -> Result<(Digest, Option<Digest>), WireError> {
+    Ok((digest("part.digest", part_digest)?, optional_digest("part.base", base)?))
 }
 
-fn some_data(data: &[u8]) -> Result<Arc<[u8]>, WireError> {
+fn required_data(data: &[u8]) -> Result<Arc<[u8]>, WireError> {
     if data.is_empty() { Err(WireError::Missing("part.data")) } else { Ok(data.into()) }
 }

@@ -1,4 +1,4 @@
-//! How a session begins, and what a spoke says that it holds.
+//! Converts the session handshake (`Hello`, `Holding` and `Refused`) to and from protobuf.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use proto_model::delta::{HeldEntry, Hello, Refusal};
 use proto_model::limits;
 use proto_model::name::check_full_bundle;
 
-use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, some_text};
+use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, required_text};
 use crate::{PROTOCOL, sync as msg};
 
 impl From<&Hello> for msg::Hello {
@@ -49,7 +49,7 @@ impl TryFrom<msg::Hello> for Hello {
             root: digest("hello.root", &hello.root)?,
             level: digest("hello.level", &hello.level)?,
             session_token: token.into(),
-            cluster_uid: some_text("hello.cluster_uid", uid, limits::CLUSTER_UID_BYTES_MAX)?,
+            cluster_uid: required_text("hello.cluster_uid", uid, limits::CLUSTER_UID_BYTES_MAX)?,
             rules: required("hello.rules", hello.rules)?.try_into()?,
             version: hello.version,
             asks: hello.asks,

@@ -1,9 +1,12 @@
-//! Between the domain's words and messages. Every reading says what is missing or not understood,
-//! and in which field; nothing is filled in.
+//! Converts between `proto_model` types and protobuf messages.
+//!
+//! Decoding is strict and never fills in defaults: a missing digest, an unknown enum value or an unknown field inside a
+//! blob is an error that names the field. `Hello` is not a blob, so its unknown fields are skipped; that is how a newer
+//! spoke announces its features.
 
-mod ask;
 mod delta;
 mod hello;
+mod live_diff;
 mod recount;
 mod report;
 mod suspend;
@@ -19,70 +22,43 @@ use crate::sync as msg;
 pub(crate) use hello::{read_holding, write_holding};
 pub(crate) use suspend::{read_suspensions, write_suspensions};
 
-/// Why a message was not understood. Names fields, never content.
+/// Why a message is invalid. Errors name fields and never include their content.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// A field that must be there is not.
     #[error("{0} is missing")]
     Missing(&'static str),
-    /// A digest of the wrong length.
     #[error("{0} is not a SHA-256 digest")]
     Digest(&'static str),
-    /// A word that this version does not know.
-    #[error("{field} has the value {number}, which this version does not know")]
-    Unknown {
-        /// Which field.
-        field: &'static str,
-        /// What it holds.
-        number: i32,
-    },
-    /// A kind of message, or a field in one, that this version does not know.
-    #[error("{0} has a field that this version does not know; upgrade this side first")]
+    /// An enum value that this version does not know.
+    #[error("{field} has the unknown value {number}; the peer may be running a newer version")]
+    Unknown { field: &'static str, number: i32 },
+    /// A message type or a field that this version does not know.
+    #[error("{0} has a field that this version does not know; upgrade the receiving side first")]
     UnknownField(&'static str),
-    /// Not protobuf.
-    #[error("{what} does not decode: {source}")]
-    Malformed {
-        /// Which message.
-        what: &'static str,
-        /// What protobuf says.
-        source: prost::DecodeError,
-    },
-    /// A text or byte string, or a list, above its limit.
-    #[error("{field} is longer than {max}")]
+    #[error("cannot decode {name} as protobuf: {source}")]
+    Malformed { name: &'static str, source: prost::DecodeError },
+    #[error("{field} exceeds the maximum length of {max}")]
     TooLong {
-        /// Which field.
         field: &'static str,
-        /// Bytes, or members of a list.
+        /// In bytes, or in items for a list.
         max: usize,
     },
-    /// One name twice in a list of distinct things.
-    #[error("{field} has {name} twice")]
-    Twice {
-        /// Which field.
-        field: &'static str,
-        /// The name.
-        name: String,
-    },
-    /// A name that breaks a rule.
+    #[error("{field} contains a duplicate: {name}")]
+    Twice { field: &'static str, name: String },
     #[error(transparent)]
     Name(#[from] BadName),
-    /// Chunks that do not fit together.
     #[error(transparent)]
     Chunk(#[from] ChunkError),
-    /// The other side speaks another protocol.
-    #[error("the other side speaks protocol {theirs}, this one {ours}; upgrade the older", ours = crate::PROTOCOL)]
-    Protocol {
-        /// What the other side speaks.
-        theirs: u32,
-    },
+    #[error("peer uses sync protocol {theirs}, but this side uses {ours}; upgrade the older", ours = crate::PROTOCOL)]
+    Protocol { theirs: u32 },
 }
 
-/// Reads a message whole: one with a field that this version does not know is refused. The test is
-/// that writing what was understood takes as many bytes as were read.
-pub(crate) fn decode_whole<M: Message + Default>(what: &'static str, bytes: Bytes) -> Result<M, WireError> {
+/// Decodes a message and rejects unknown fields. prost skips them silently, so they are detected by comparing the
+/// re-encoded length with the input's.
+pub(crate) fn decode_strict<M: Message + Default>(name: &'static str, bytes: Bytes) -> Result<M, WireError> {
     let length = bytes.len();
-    let message = M::decode(bytes).map_err(|source| WireError::Malformed { what, source })?;
-    if message.encoded_len() == length { Ok(message) } else { Err(WireError::UnknownField(what)) }
+    let message = M::decode(bytes).map_err(|source| WireError::Malformed { name, source })?;
+    if message.encoded_len() == length { Ok(message) } else { Err(WireError::UnknownField(name)) }
 }
 
 pub(crate) fn required<T>(field: &'static str, value: Option<T>) -> Result<T, WireError> {
@@ -112,7 +88,7 @@ pub(crate) fn at_most(field: &'static str, length: usize, max: usize) -> Result<
     if length > max { Err(WireError::TooLong { field, max }) } else { Ok(()) }
 }
 
-pub(crate) fn some_text(field: &'static str, text: String, max: usize) -> Result<String, WireError> {
+pub(crate) fn required_text(field: &'static str, text: String, max: usize) -> Result<String, WireError> {
     if text.is_empty() {
         return Err(WireError::Missing(field));
     }

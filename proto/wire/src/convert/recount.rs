@@ -1,4 +1,4 @@
-//! What a spoke holds of one bundle, whole.
+//! Converts `Recount`, a spoke's complete state of one bundle, to and from protobuf.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ impl TryFrom<msg::Recount> for Recount {
 
     fn try_from(recount: msg::Recount) -> Result<Self, WireError> {
         let field = "recount.objects";
-        // What it has, and what it is about to make.
+        // During an update, the inventory lists both the old objects and the ones about to be created.
         at_most(field, recount.objects.len(), 2 * limits::VARIANT_OBJECTS_MAX)?;
         let (bundle, entry) = read_entry(required("recount.entry", recount.entry)?)?;
         let mut objects = BTreeMap::new();

@@ -1,9 +1,9 @@
-//! Reports: what a spoke says happened.
+//! Converts a spoke's bundle status reports to and from protobuf.
 
 use proto_model::name::check_full_bundle;
 use proto_model::{Health, Identity, ObjectProblem, Report, Sync, limits};
 
-use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, some_text};
+use super::{WireError, at_most, digest, digest_bytes, optional_bytes, optional_digest, required, required_text};
 use crate::sync as msg;
 
 impl From<&Report> for msg::Report {
@@ -59,7 +59,7 @@ fn write_problem(problem: &ObjectProblem) -> msg::Problem {
 }
 
 fn read_problem(problem: msg::Problem) -> Result<ObjectProblem, WireError> {
-    let message = some_text("problem.message", problem.message, limits::PROBLEM_BYTES_MAX)?;
+    let message = required_text("problem.message", problem.message, limits::PROBLEM_BYTES_MAX)?;
     Ok(ObjectProblem { object: problem.object.map(read_identity).transpose()?, is_final: problem.r#final, message })
 }
 
@@ -94,7 +94,7 @@ fn write_sync(sync: Sync) -> msg::SyncState {
 }
 
 fn read_sync(number: i32) -> Result<Sync, WireError> {
-    let known = Sync::ALL.iter().find(|word| i32::from(write_sync(**word)) == number);
+    let known = Sync::ALL.iter().find(|value| i32::from(write_sync(**value)) == number);
     known.copied().ok_or(unknown("report.sync", number))
 }
 
@@ -108,7 +108,7 @@ fn write_health(health: Health) -> msg::Health {
 }
 
 fn read_health(number: i32) -> Result<Health, WireError> {
-    let known = Health::ALL.iter().find(|word| i32::from(write_health(**word)) == number);
+    let known = Health::ALL.iter().find(|value| i32::from(write_health(**value)) == number);
     known.copied().ok_or(unknown("report.health", number))
 }
 

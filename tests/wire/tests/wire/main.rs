@@ -5,6 +5,7 @@
 mod budgets;
 mod certificates;
 mod checkout;
+mod cli_reference;
 mod crossing;
 mod disks;
 mod fences;

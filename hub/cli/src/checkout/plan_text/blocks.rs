@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::fate;
+use super::change_note;
 use super::values::field_lines;
 use crate::output::plan::{Change, Object};
 
@@ -49,7 +49,7 @@ fn block<'a>(group: &[&'a Change]) -> Option<Block<'a>> {
 fn entries<'a>(group: &[&'a Change], index: usize, first: &'a Object) -> Vec<Entry<'a>> {
     let entry = |object: &'a Object, label: &str, lines: Vec<String>| Entry {
         object,
-        title: format!("{}{}{label}", object.object, fate(object)),
+        title: format!("{}{}{label}", object.object, change_note(object)),
         lines,
     };
     if group.iter().filter_map(|change| change.objects.get(index)).any(|other| other.object != first.object) {

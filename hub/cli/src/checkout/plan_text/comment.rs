@@ -3,10 +3,9 @@
 use proto_model::printable;
 
 use super::blocks::{self, Block, Entry};
-use super::{clusters, hold_words, sign, summary};
-use crate::fleet::status::defect_line;
-use crate::output::count;
+use super::{clusters, describe_hold, sign, summary};
 use crate::output::plan::Plan;
+use crate::output::{count, defect_line};
 
 /// GitHub accepts 65,536 characters. The rest is left for text that a CI job adds.
 const COMMENT_BYTES_MAX: usize = 60_000;
@@ -54,7 +53,7 @@ fn head(plan: &Plan) -> String {
         .map(|held| format!("\n> **{}** is held and will not change: {}\n", line(&held.bundle), code(&held.why)));
     out += &list(held, "more held bundle");
     out + &list(
-        plan.holds.iter().map(|hold| format!("\n> **Deletion guard:** {}\n", hold_words(hold))),
+        plan.holds.iter().map(|hold| format!("\n> **Deletion guard:** {}\n", describe_hold(hold))),
         "more guard hold",
     )
 }

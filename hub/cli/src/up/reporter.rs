@@ -3,21 +3,21 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use anyhow::{Context, Result};
+use proto_wire::control::StatusResponse;
 
 use super::event::Event;
 use super::table;
 use crate::output::ranking::{self, Rank};
 use crate::output::screen::Screen;
-use crate::output::table::{Look, Tone, cut};
+use crate::output::table::{Look, Tone, truncate};
 use crate::output::{self, Format};
-use crate::view::Status;
 
 /// Number of recent events shown below the table.
 const EVENTS_SHOWN: usize = 6;
 /// The summary line and the blank lines above and below the table.
 const LINES_AROUND: usize = 3;
 
-pub enum Show {
+pub enum Reporter {
     /// A table that is redrawn in place, with recent events below it.
     Live {
         screen: Screen,
@@ -33,10 +33,10 @@ pub enum Show {
     Yaml,
 }
 
-impl Show {
+impl Reporter {
     #[must_use]
     pub fn new(format: Format) -> Self {
-        let screen = Screen::of_stdout();
+        let screen = Screen::for_stdout();
         match format {
             Format::Json => Self::Json,
             Format::Yaml => Self::Yaml,
@@ -67,26 +67,26 @@ impl Show {
     }
 
     /// Redraws the live table. Does nothing in the other modes.
-    pub fn state(&mut self, status: &Status, clusters: &BTreeSet<String>) -> Result<()> {
+    pub fn state(&mut self, status: &StatusResponse, clusters: &BTreeSet<String>) -> Result<()> {
         let Self::Live { screen, events, hint } = self else { return Ok(()) };
         let (width, height) = screen.size();
-        let look = Look { width: Some(width), ..Look::of_stdout() };
-        screen.draw(&frame(status, clusters, events, hint, height, look))
+        let display = Look { width: Some(width), ..Look::for_stdout() };
+        screen.draw(&frame(status, clusters, events, hint, height, display))
     }
 
     /// Sets the lines that stay visible below the live table.
-    pub fn keep_in_sight(&mut self, lines: Vec<String>) {
+    pub fn set_hint(&mut self, lines: Vec<String>) {
         if let Self::Live { hint, .. } = self {
             *hint = lines;
         }
     }
 
     /// Prints a message that the live table does not overwrite.
-    pub fn tell(&mut self, text: &str) -> Result<()> {
+    pub fn message(&mut self, text: &str) -> Result<()> {
         match self {
             Self::Live { screen, .. } => screen.print(&format!("{text}\n")),
             Self::Lines | Self::Json | Self::Yaml => {
-                output::tell(text);
+                output::write_stderr(text);
                 Ok(())
             }
         }
@@ -96,26 +96,26 @@ impl Show {
 /// Formats one frame: the summary, the table, recent events and the hint.
 #[must_use]
 pub fn frame(
-    status: &Status,
+    status: &StatusResponse,
     clusters: &BTreeSet<String>,
     events: &VecDeque<String>,
     hint: &[String],
     height: usize,
-    look: Look,
+    display: Look,
 ) -> String {
-    let mut text = sentence(status, clusters) + "\n\n";
+    let mut text = summary(status, clusters) + "\n\n";
     // In a short window, drop events first; the table and the hint matter more.
     let room_for_events = height.saturating_sub(LINES_AROUND + 1 + clusters.len() + hint.len());
     let events = || events.iter().skip(events.len().saturating_sub(room_for_events));
     let room = height.saturating_sub(LINES_AROUND + events().len() + hint.len());
-    for line in table::lines(status, clusters, room, look) {
+    for line in table::lines(status, clusters, room, display) {
         text.push_str(&line);
         text.push('\n');
     }
     text.push('\n');
     for event in events() {
-        let line = cut(event, look.width.unwrap_or(usize::MAX));
-        text.push_str(&Tone::Faint.paint(&line, look.has_colour));
+        let line = truncate(event, display.width.unwrap_or(usize::MAX));
+        text.push_str(&Tone::Faint.paint(&line, display.has_colour));
         text.push('\n');
     }
     for line in hint {
@@ -125,13 +125,13 @@ pub fn frame(
     text
 }
 
-fn sentence(status: &Status, clusters: &BTreeSet<String>) -> String {
+fn summary(status: &StatusResponse, clusters: &BTreeSet<String>) -> String {
     let started = || status.clusters.iter().filter(|cluster| clusters.contains(&cluster.cluster));
     let connected = started().filter(|cluster| cluster.connected).count();
     let ranks: Vec<Rank> = started()
-        .flat_map(|cluster| cluster.bundles.iter().map(|bundle| ranking::of_bundle(bundle, cluster.connected)))
+        .flat_map(|cluster| cluster.bundles.iter().map(|bundle| ranking::bundle_rank(bundle, cluster.connected)))
         .collect();
-    let healthy = ranks.iter().filter(|rank| **rank == Rank::Fine).count();
+    let healthy = ranks.iter().filter(|rank| **rank == Rank::Healthy).count();
     format!(
         "{connected} of {} clusters connected, {healthy} of {} bundles Applied and Healthy",
         clusters.len(),

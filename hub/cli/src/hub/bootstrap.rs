@@ -12,7 +12,7 @@ use crate::output;
 use crate::programs::Program;
 
 #[derive(clap::Args)]
-pub(super) struct Place {
+pub(super) struct Location {
     /// Data directory for the hub; must be new or empty
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
@@ -21,24 +21,24 @@ pub(super) struct Place {
     advertise: Vec<String>,
 }
 
-pub(super) struct Made {
+pub(super) struct CreatedHub {
     /// The JSON that `drover-hub` printed.
-    pub(super) answer: serde_json::Value,
+    pub(super) response: serde_json::Value,
     /// The data directory, quoted for a shell.
     pub(super) dir: String,
     /// Path of the admin context file.
     pub(super) context: String,
 }
 
-impl Place {
+impl Location {
     /// Runs `drover-hub <subcommand>`, which writes the admin context to `context` or the default path. Returns `None`
     /// if it failed; it has then printed its own error.
-    pub(super) fn make(
+    pub(super) fn create(
         &self,
         subcommand: &str,
         backup: Option<&Path>,
         context: Option<PathBuf>,
-    ) -> Result<Option<Made>> {
+    ) -> Result<Option<CreatedHub>> {
         let program = Program::Hub.path()?;
         let context = match context {
             Some(path) => path,
@@ -47,7 +47,7 @@ impl Place {
         if context.exists() {
             bail!(
                 "context file {} already exists, and overwriting it would lose its private key\nchoose \
-                     another file with --context FILE",
+                 another file with --context FILE",
                 context.display()
             );
         }
@@ -68,9 +68,9 @@ impl Place {
         if !result.status.success() {
             return Ok(None);
         }
-        let answer: serde_json::Value = serde_json::from_slice(&result.stdout)
+        let response: serde_json::Value = serde_json::from_slice(&result.stdout)
             .with_context(|| format!("{} did not print valid JSON", program.display()))?;
-        let context = answer["context"].as_str().unwrap_or_default().to_owned();
-        Ok(Some(Made { answer, dir: output::shell_word(&self.dir), context }))
+        let context = response["context"].as_str().unwrap_or_default().to_owned();
+        Ok(Some(CreatedHub { response, dir: output::shell_quote(&self.dir), context }))
     }
 }

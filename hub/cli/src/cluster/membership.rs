@@ -6,7 +6,7 @@ use anyhow::Result;
 use proto_wire::control::execute_request::Command;
 
 use crate::client::Client;
-use crate::output::{self, Output, document};
+use crate::output::Output;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -25,6 +25,6 @@ pub async fn run(
     arguments: Arguments,
     command: impl FnOnce(String) -> Command,
 ) -> Result<ExitCode> {
-    let answer = client.execute(command(arguments.cluster), &arguments.reason).await?;
-    output::done(arguments.output, document::Done { applied_index: answer.applied_index, message: answer.message })
+    let response = client.execute(command(arguments.cluster), &arguments.reason).await?;
+    arguments.output.show_result(response)
 }

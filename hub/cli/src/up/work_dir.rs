@@ -14,14 +14,14 @@ const TAIL_LINES: usize = 12;
 const TAIL_BYTES: u64 = 16 * 1024;
 
 /// A work directory, locked against other `drover up` processes.
-pub struct Folder {
+pub struct WorkDir {
     path: PathBuf,
     // The kernel releases the lock even if this process is killed.
     _lock: File,
     temporary: Option<TempDir>,
 }
 
-impl Folder {
+impl WorkDir {
     /// Opens or creates the given directory, or creates a temporary one.
     pub fn open(named: Option<&Path>) -> Result<Self> {
         let (path, temporary) = match named {
@@ -131,7 +131,7 @@ pub fn tail(path: &Path) -> String {
 
 /// The last warning or error in a log, without its timestamp and level.
 #[must_use]
-pub fn last_words(path: &Path) -> Option<String> {
+pub fn last_error(path: &Path) -> Option<String> {
     let text = tail(path);
     let message = |line: &str| {
         let levels = [" WARN ", " ERROR "];
@@ -149,11 +149,11 @@ mod tests {
     #[test]
     fn locks_directory_and_deletes_only_temporary_ones() {
         let named = tempfile::tempdir().unwrap();
-        let folder = Folder::open(Some(named.path())).unwrap();
-        assert!(Folder::open(Some(named.path())).is_err());
+        let folder = WorkDir::open(Some(named.path())).unwrap();
+        assert!(WorkDir::open(Some(named.path())).is_err());
         folder.close().unwrap();
         assert!(named.path().is_dir());
-        let temporary = Folder::open(None).unwrap();
+        let temporary = WorkDir::open(None).unwrap();
         let path = temporary.path().to_path_buf();
         assert!(path.is_dir());
         temporary.close().unwrap();
@@ -176,8 +176,8 @@ mod tests {
     fn finds_last_warning_or_error() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("x.log");
-        assert_eq!(last_words(&path), None);
+        assert_eq!(last_error(&path), None);
         fs::write(&path, "2023-11-14T22:13:20Z  WARN one\n2023-11-14T22:13:21Z ERROR two: 3\n… INFO three\n").unwrap();
-        assert_eq!(last_words(&path).as_deref(), Some("two: 3"));
+        assert_eq!(last_error(&path).as_deref(), Some("two: 3"));
     }
 }

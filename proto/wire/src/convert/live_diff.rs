@@ -1,10 +1,10 @@
-//! Answers: what a spoke says when it is asked.
+//! Converts a spoke's live diff response to and from protobuf.
 
 use proto_model::limits;
 use proto_model::live_diff::{Answer, BundleDiff, Change, FieldDiff, ObjectDiff};
 
 use super::report::{read_identity, write_identity};
-use super::{WireError, at_most, optional_bytes, optional_digest, required, some_text};
+use super::{WireError, at_most, optional_bytes, optional_digest, required, required_text};
 use crate::sync as msg;
 use crate::sync::answer::Outcome;
 use crate::sync::object_diff::Change as Kind;
@@ -13,7 +13,7 @@ impl From<&Answer> for msg::Answer {
     fn from(answer: &Answer) -> Self {
         let outcome = match &answer.outcome {
             Ok(diff) => Outcome::Diff(write_diff(diff)),
-            Err(why) => Outcome::Refused(why.clone()),
+            Err(reason) => Outcome::Refused(reason.clone()),
         };
         Self { id: answer.id, outcome: Some(outcome) }
     }
@@ -25,24 +25,24 @@ impl TryFrom<msg::Answer> for Answer {
     fn try_from(answer: msg::Answer) -> Result<Self, WireError> {
         let outcome = match required("answer.outcome", answer.outcome)? {
             Outcome::Diff(diff) => Ok(read_diff(diff)?),
-            Outcome::Refused(why) => Err(some_text("answer.refused", why, limits::FAILURE_BYTES_MAX)?),
+            Outcome::Refused(reason) => Err(required_text("answer.refused", reason, limits::FAILURE_BYTES_MAX)?),
         };
         Ok(Self { id: answer.id, outcome })
     }
 }
 
 fn write_diff(diff: &BundleDiff) -> msg::BundleDiff {
-    let objects = diff.objects.iter().map(|one| msg::ObjectDiff {
-        object: Some(write_identity(&one.object)),
-        change: Some(match &one.change {
+    let objects = diff.objects.iter().map(|object| msg::ObjectDiff {
+        object: Some(write_identity(&object.object)),
+        change: Some(match &object.change {
             Change::Missing => Kind::Missing(msg::Missing {}),
             Change::Unwanted => Kind::Unwanted(msg::Unwanted {}),
-            Change::Unknown(why) => Kind::Unknown(why.clone()),
+            Change::Unknown(reason) => Kind::Unknown(reason.clone()),
             Change::Fields { fields, more } => {
-                let fields = fields.iter().map(|one| msg::FieldDiff {
-                    pointer: one.pointer.clone(),
-                    live: one.live.clone(),
-                    bound: one.bound.clone(),
+                let fields = fields.iter().map(|field| msg::FieldDiff {
+                    pointer: field.pointer.clone(),
+                    live: field.live.clone(),
+                    bound: field.bound.clone(),
                 });
                 Kind::Fields(msg::Fields { fields: fields.collect(), more: *more })
             }
@@ -72,7 +72,7 @@ fn read_object(object: msg::ObjectDiff) -> Result<ObjectDiff, WireError> {
     let change = match required("object.change", object.change)? {
         Kind::Missing(_) => Change::Missing,
         Kind::Unwanted(_) => Change::Unwanted,
-        Kind::Unknown(why) => Change::Unknown(some_text("object.unknown", why, limits::FAILURE_BYTES_MAX)?),
+        Kind::Unknown(reason) => Change::Unknown(required_text("object.unknown", reason, limits::FAILURE_BYTES_MAX)?),
         Kind::Fields(msg::Fields { fields, more }) => {
             at_most("object.fields", fields.len(), limits::ASK_FIELDS_MAX)?;
             Change::Fields { fields: fields.into_iter().map(read_field).collect::<Result<_, _>>()?, more }

@@ -12,8 +12,8 @@ use proto_wire::control::steer_rollout::Order;
 
 use super::show;
 use crate::client::Client;
-use crate::output::{self, Output, document};
-use crate::programs::full_bundle;
+use crate::fleet::qualify_bundle;
+use crate::output::Output;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -27,18 +27,18 @@ pub struct Arguments {
 }
 
 #[derive(clap::Args)]
-pub struct OfCluster {
+pub struct SkipArguments {
     #[command(flatten)]
-    rest: Arguments,
+    common: Arguments,
     /// Cluster to exclude
     #[arg(long)]
     cluster: String,
 }
 
 #[derive(clap::Args)]
-pub struct OfSome {
+pub struct RetryArguments {
     #[command(flatten)]
-    rest: Arguments,
+    common: Arguments,
     /// Retry only this cluster [default: all failed clusters]
     #[arg(long)]
     cluster: Option<String>,
@@ -47,7 +47,7 @@ pub struct OfSome {
 #[derive(clap::Args)]
 pub struct Rollback {
     #[command(flatten)]
-    rest: Arguments,
+    common: Arguments,
     /// Release or commit to roll back to, as listed by `drover history`; a prefix is enough [default: the previous
     /// successful release]
     #[arg(long, value_name = "RELEASE", conflicts_with = "unpin")]
@@ -63,28 +63,28 @@ pub async fn order(mut client: Client, arguments: Arguments, order: Order) -> Re
     send(client, arguments, SteerRollout { goal: goal.into(), order: order.into(), ..SteerRollout::default() }).await
 }
 
-pub async fn skip(mut client: Client, OfCluster { rest, cluster }: OfCluster) -> Result<ExitCode> {
-    let goal = show::rollout(&mut client, &rest.bundle).await?.goal.into();
+pub async fn skip(mut client: Client, SkipArguments { common, cluster }: SkipArguments) -> Result<ExitCode> {
+    let goal = show::rollout(&mut client, &common.bundle).await?.goal.into();
     let request = SteerRollout { goal, order: Order::Skip.into(), cluster, ..SteerRollout::default() };
-    send(client, rest, request).await
+    send(client, common, request).await
 }
 
-pub async fn retry(mut client: Client, OfSome { rest, cluster }: OfSome) -> Result<ExitCode> {
-    let goal = show::rollout(&mut client, &rest.bundle).await?.goal.into();
+pub async fn retry(mut client: Client, RetryArguments { common, cluster }: RetryArguments) -> Result<ExitCode> {
+    let goal = show::rollout(&mut client, &common.bundle).await?.goal.into();
     let cluster = cluster.unwrap_or_default();
-    send(client, rest, SteerRollout { goal, order: Order::Retry.into(), cluster, ..SteerRollout::default() }).await
+    send(client, common, SteerRollout { goal, order: Order::Retry.into(), cluster, ..SteerRollout::default() }).await
 }
 
-pub async fn rollback(client: Client, Rollback { rest, to, unpin }: Rollback) -> Result<ExitCode> {
+pub async fn rollback(client: Client, Rollback { common, to, unpin }: Rollback) -> Result<ExitCode> {
     let order = if unpin { Order::Unpin } else { Order::RollBack };
     let release = to.unwrap_or_default();
-    send(client, rest, SteerRollout { order: order.into(), release, ..SteerRollout::default() }).await
+    send(client, common, SteerRollout { order: order.into(), release, ..SteerRollout::default() }).await
 }
 
 pub(super) async fn send(mut client: Client, arguments: Arguments, request: SteerRollout) -> Result<ExitCode> {
-    let request = SteerRollout { bundle: full_bundle(&arguments.bundle), ..request };
-    let answer = client.execute(Command::SteerRollout(request), &arguments.reason).await?;
-    output::done(arguments.output, document::Done { applied_index: answer.applied_index, message: answer.message })
+    let request = SteerRollout { bundle: qualify_bundle(&arguments.bundle), ..request };
+    let response = client.execute(Command::SteerRollout(request), &arguments.reason).await?;
+    arguments.output.show_result(response)
 }
 
 impl Arguments {
