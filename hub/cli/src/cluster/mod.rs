@@ -26,9 +26,9 @@ pub enum Action {
     },
     /// Remove a cluster from the fleet; by default its workloads keep running
     ///
-    /// Delete the cluster's declaration from Git first. Its spoke then removes Drover's labels, annotations and field
-    /// ownership from every object. After that the hub forgets the cluster and rejects its certificate. The removal
-    /// waits while the spoke is disconnected, unless you pass --now.
+    /// Delete the cluster's declaration from Git first. On removal, the spoke strips Drover's labels, annotations and
+    /// field ownership from every object. After that the hub forgets the cluster and rejects its certificate. The
+    /// removal waits while the spoke is disconnected, unless you pass --now.
     Remove(remove::Remove),
     /// Let a new spoke take over a cluster's name, for example after a reinstall
     ///

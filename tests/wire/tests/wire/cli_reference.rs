@@ -19,12 +19,7 @@ const INTRODUCTION: &str = "\
 
 <!-- Generated from --help. To update: make build && UPDATE=1 cargo test -p tests-wire cli_reference -->
 
-| Program | Purpose |
-|---|---|
-| [`drover`](#drover) | The command-line tool for operators |
-| [`drover-hub`](#drover-hub) | The hub server |
-| [`drover-spoke`](#drover-spoke) | The agent that runs in each cluster |
-
+This page covers `drover`, the tool for operators; `drover-hub`, the hub server; and `drover-spoke`, the agent in each cluster.
 Every command also accepts `--help`. The formats of `-o json` and `-o yaml` are in [schemas/cli](../schemas/cli).
 ";
 
@@ -70,6 +65,7 @@ impl Help {
         }
         for section in &mut help.sections {
             section.entries.retain(|entry| entry.name != "help" && !entry.name.ends_with("--help"));
+            section.entries.iter_mut().for_each(|entry| entry.text = entry.text.trim().to_owned());
         }
         help
     }
@@ -135,7 +131,17 @@ fn table(title: &str, rows: &str) -> String {
     if rows.is_empty() { String::new() } else { format!("\n| {title} | Description |\n|---|---|\n{rows}") }
 }
 
-fn render_command(help: &Help, shared: &[&Entry], root: &Help, out: &mut String) {
+/// The link target of a command's heading. GitHub numbers repeated ones, such as `drover hub` and `drover-hub`.
+fn anchor(command: &str, pages: &[Help]) -> String {
+    let slug = command.replace(' ', "-");
+    let earlier = pages.iter().take_while(|help| help.command != command);
+    match earlier.filter(|help| help.command.replace(' ', "-") == slug).count() {
+        0 => slug,
+        repeats => format!("{slug}-{repeats}"),
+    }
+}
+
+fn render_command(help: &Help, root: &Help, shared: &[&Entry], pages: &[Help], out: &mut String) {
     let is_root = help.command == root.command;
     let level = "#".repeat(help.command.split(' ').count() + 1);
     write!(out, "\n{level} {}\n\n{}\n\n```text\n{}```\n", help.command, escape(&help.description), help.usage).unwrap();
@@ -144,7 +150,7 @@ fn render_command(help: &Help, shared: &[&Entry], root: &Help, out: &mut String)
         let mut rows = String::new();
         for entry in &section.entries {
             if section.title == "Commands" {
-                let anchor = format!("{} {}", help.command, entry.name).replace(' ', "-");
+                let anchor = anchor(&format!("{} {}", help.command, entry.name), pages);
                 rows += &row(&format!("[`{}`](#{anchor})", entry.name), &entry.text);
             } else if !is_root && shared.contains(&entry) {
                 references.extend(entry.name.split(' ').find(|word| word.starts_with("--")));
@@ -155,34 +161,37 @@ fn render_command(help: &Help, shared: &[&Entry], root: &Help, out: &mut String)
         *out += &table(&section.title, &rows);
     }
     if is_root {
-        let others = shared.iter().filter(|entry| !root.entries("Options").any(|own| own == **entry));
+        let others = shared.iter().filter(|entry| !root.entries("Options").any(|option| option == **entry));
         let rows: String = others.map(|entry| row(&format!("`{}`", entry.name), &entry.text)).collect();
         *out += &table("Common options", &rows);
     } else if !references.is_empty() {
-        writeln!(out, "\n[Common options](#{}): `{}`", root.command, references.join("`, `")).unwrap();
+        writeln!(out, "\n[Common options](#{}): `{}`", anchor(&root.command, pages), references.join("`, `")).unwrap();
     }
 }
 
-fn render_program(name: &str, out: &mut String) {
-    let mut pages = Vec::new();
-    collect(&[name], &mut pages);
-    let options: Vec<&Entry> = pages.iter().flat_map(|help| help.entries("Options")).collect();
+fn render_program(name: &str, pages: &[Help], out: &mut String) {
+    let own: Vec<&Help> = pages.iter().filter(|help| help.command.split(' ').next() == Some(name)).collect();
+    let options: Vec<&Entry> = own.iter().flat_map(|help| help.entries("Options")).collect();
     let mut shared = Vec::new();
     for option in &options {
         if !shared.contains(option) && options.iter().filter(|other| *other == option).count() >= SHARED_COMMANDS_MIN {
             shared.push(*option);
         }
     }
-    for help in &pages {
-        render_command(help, &shared, &pages[0], out);
+    for help in &own {
+        render_command(help, own[0], &shared, pages, out);
     }
 }
 
 #[test]
 fn cli_reference_is_up_to_date() {
+    let mut pages = Vec::new();
+    for name in PROGRAMS {
+        collect(&[name], &mut pages);
+    }
     let mut page = INTRODUCTION.to_owned();
     for name in PROGRAMS {
-        render_program(name, &mut page);
+        render_program(name, &pages, &mut page);
     }
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/cli.md");
     if std::env::var_os("UPDATE").is_some() {
