@@ -6,23 +6,19 @@ use common::{DISPLAY, HEAD, NOW, OLD, golden};
 use hub_cli::output::rollout;
 use hub_cli::rollout::{history, show as rollouts};
 
-#[test]
-fn shows_rollout_progress_failures_and_next_steps() {
-    let by_ada = |why: &str| rollout::Attribution { who: "ada".into(), why: Some(why.into()) };
-    let wave = |title: &str, state: &str, clusters, well| rollout::Wave {
-        title: title.into(),
-        state: state.into(),
-        clusters,
-        well,
-        slots: 5,
-        ..rollout::Wave::default()
-    };
-    let issue = |cluster: &str, failed, message: &str| rollout::ClusterIssue {
-        cluster: cluster.into(),
-        failed,
-        message: message.into(),
-        awaited: false,
-    };
+fn by_ada(reason: &str) -> rollout::Attribution {
+    rollout::Attribution { who: "ada".into(), why: Some(reason.into()) }
+}
+
+fn wave(title: &str, state: &str, clusters: u64, healthy: u64) -> rollout::Wave {
+    rollout::Wave { title: title.into(), state: state.into(), clusters, well: healthy, slots: 5, ..Default::default() }
+}
+
+fn issue(cluster: &str, failed: bool, message: &str) -> rollout::ClusterIssue {
+    rollout::ClusterIssue { cluster: cluster.into(), failed, message: message.into(), awaited: false }
+}
+
+fn running_rollout() -> rollout::Rollout {
     let canary = rollout::Wave { approved: Some(by_ada("looks good")), ..wave("canary", "done", 2, 2) };
     let troubles = vec![
         issue("edge-07", true, "Degraded: Deployment.apps shop/web has 0 of 2 replicas"),
@@ -31,7 +27,7 @@ fn shows_rollout_progress_failures_and_next_steps() {
     ];
     let night =
         rollout::Wave { under_way: 1, failed: 1, silent: 4, shut: 37, troubles, ..wave("night", "under way", 58, 17) };
-    let running = rollout::Rollout {
+    rollout::Rollout {
         bundle: "main/storefront".into(),
         number: 7,
         release: "ab".repeat(32),
@@ -42,7 +38,12 @@ fn shows_rollout_progress_failures_and_next_steps() {
         waves: vec![canary, night, wave("rest", "later", 10, 0)],
         next: true,
         ..rollout::Rollout::default()
-    };
+    }
+}
+
+#[test]
+fn shows_rollout_progress_failures_and_next_steps() {
+    let running = running_rollout();
     let soaking = rollout::Wave { soaks_secs: 125, ..wave("canary", "soaks", 1, 1) };
     let unapproved = rollout::Wave { ..wave("canary", "approval", 1, 0) };
     let others = [
@@ -73,7 +74,7 @@ fn shows_rollout_progress_failures_and_next_steps() {
     ];
     let all: Vec<rollout::Rollout> = std::iter::once(running).chain(others).collect();
     let mut text = rollouts::list_table(&all).text(DISPLAY);
-    all.iter().for_each(|running| text += &format!("--\n{}", rollouts::text(running, DISPLAY)));
+    all.iter().for_each(|rollout| text += &format!("--\n{}", rollouts::text(rollout, DISPLAY)));
     let past = |number, state: &str, said| rollout::PastRollout {
         number,
         release: "ab".repeat(32),

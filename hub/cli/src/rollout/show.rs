@@ -142,7 +142,9 @@ pub fn text(rollout: &Rollout, display: Look) -> String {
         "{}  {state}  {target} {release}{commit}  {} of {} clusters updated and healthy\n",
         rollout.bundle, rollout.well, rollout.clusters
     );
-    notes(rollout).into_iter().for_each(|note| output::push_line(&mut text, &note));
+    for note in [stop_notes(rollout), condition_notes(rollout)].concat() {
+        output::push_line(&mut text, &note);
+    }
     text.push('\n');
     let mut table = Table::new(&["WAVE", "STATE", "", "HEALTHY", "UPDATING", "FAILED", "OFFLINE", ""]);
     rollout.waves.iter().for_each(|wave| table.push(row(wave)));
@@ -173,8 +175,8 @@ fn attribution(action: &Attribution) -> String {
     }
 }
 
-/// Explains why the rollout is stopped or unusual, and what the operator can do.
-fn notes(rollout: &Rollout) -> Vec<String> {
+/// Explains why the rollout has failed or stopped, and what the operator can do.
+fn stop_notes(rollout: &Rollout) -> Vec<String> {
     let (bundle, mut notes) = (&rollout.bundle, Vec::new());
     if let Some(wave) = &rollout.failed_wave {
         notes.push(format!(
@@ -210,6 +212,12 @@ fn notes(rollout: &Rollout) -> Vec<String> {
         }
         _ => {}
     }
+    notes
+}
+
+/// Explains the pins, guards and queued changes that affect the rollout in any state.
+fn condition_notes(rollout: &Rollout) -> Vec<String> {
+    let (bundle, mut notes) = (&rollout.bundle, Vec::new());
     if let Some(action) = &rollout.pinned_by {
         notes.push(format!(
             "Pinned to this release {}. Follow Git again with `drover rollback {bundle} --unpin`.",
