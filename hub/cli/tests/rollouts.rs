@@ -1,37 +1,33 @@
-//! What people are shown of rollouts, as text in `golden`. `UPDATE=1` writes what is found.
+//! Compares rollout and history output with `golden/rollout.txt`. `UPDATE=1` rewrites the file.
 
 use crate::common;
 
-use common::{HEAD, LOOK, NOW, OLD, golden};
+use common::{DISPLAY, HEAD, NOW, OLD, golden};
 use hub_cli::output::rollout;
 use hub_cli::rollout::{history, show as rollouts};
 
-#[test]
-fn a_rollout_says_how_far_it_is_who_is_in_trouble_and_what_to_do() {
-    let said = |why: &str| rollout::Said { who: "ada".into(), why: Some(why.into()) };
-    let wave = |title: &str, state: &str, clusters, well| rollout::Wave {
-        title: title.into(),
-        state: state.into(),
-        clusters,
-        well,
-        slots: 5,
-        ..rollout::Wave::default()
-    };
-    let trouble = |cluster: &str, failed, message: &str| rollout::Trouble {
-        cluster: cluster.into(),
-        failed,
-        message: message.into(),
-        awaited: false,
-    };
-    let canary = rollout::Wave { approved: Some(said("looks good")), ..wave("canary", "done", 2, 2) };
+fn by_ada(reason: &str) -> rollout::Attribution {
+    rollout::Attribution { who: "ada".into(), why: Some(reason.into()) }
+}
+
+fn wave(title: &str, state: &str, clusters: u64, healthy: u64) -> rollout::Wave {
+    rollout::Wave { title: title.into(), state: state.into(), clusters, well: healthy, slots: 5, ..Default::default() }
+}
+
+fn issue(cluster: &str, failed: bool, message: &str) -> rollout::ClusterIssue {
+    rollout::ClusterIssue { cluster: cluster.into(), failed, message: message.into(), awaited: false }
+}
+
+fn running_rollout() -> rollout::Rollout {
+    let canary = rollout::Wave { approved: Some(by_ada("looks good")), ..wave("canary", "done", 2, 2) };
     let troubles = vec![
-        trouble("edge-07", true, "Degraded: Deployment.apps shop/web has 0 of 2 replicas"),
-        rollout::Trouble { awaited: true, ..trouble("edge-11", false, "its spoke is not heard") },
-        trouble("edge-03", false, "Applying"),
+        issue("edge-07", true, "Degraded: Deployment.apps shop/web has 0 of 2 replicas"),
+        rollout::ClusterIssue { awaited: true, ..issue("edge-11", false, "the spoke is not reporting") },
+        issue("edge-03", false, "Applying"),
     ];
     let night =
         rollout::Wave { under_way: 1, failed: 1, silent: 4, shut: 37, troubles, ..wave("night", "under way", 58, 17) };
-    let one = rollout::Rollout {
+    rollout::Rollout {
         bundle: "main/storefront".into(),
         number: 7,
         release: "ab".repeat(32),
@@ -42,27 +38,44 @@ fn a_rollout_says_how_far_it_is_who_is_in_trouble_and_what_to_do() {
         waves: vec![canary, night, wave("rest", "later", 10, 0)],
         next: true,
         ..rollout::Rollout::default()
-    };
-    let soaks = rollout::Wave { soaks_secs: 125, ..wave("canary", "soaks", 1, 1) };
-    let asks = rollout::Wave { ..wave("canary", "approval", 1, 0) };
+    }
+}
+
+#[test]
+fn shows_rollout_progress_failures_and_next_steps() {
+    let running = running_rollout();
+    let soaking = rollout::Wave { soaks_secs: 125, ..wave("canary", "soaks", 1, 1) };
+    let unapproved = rollout::Wave { ..wave("canary", "approval", 1, 0) };
     let others = [
-        rollout::Rollout { state: "done".into(), continues: true, next: false, ..one.clone() },
-        rollout::Rollout { state: "failed".into(), failed_wave: Some("night".into()), next: false, ..one.clone() },
-        rollout::Rollout { state: "paused".into(), said: Some(said("coffee")), waves: vec![soaks], ..one.clone() },
+        rollout::Rollout { state: "done".into(), continues: true, next: false, ..running.clone() },
+        rollout::Rollout { state: "failed".into(), failed_wave: Some("night".into()), next: false, ..running.clone() },
+        rollout::Rollout {
+            state: "paused".into(),
+            said: Some(by_ada("investigating latency")),
+            waves: vec![soaking],
+            ..running.clone()
+        },
         rollout::Rollout {
             state: "aborted".into(),
-            said: Some(said("ugly")),
+            said: Some(by_ada("broken checkout")),
             pinned: Some("cd".repeat(32)),
-            pinned_by: Some(said("ugly")),
+            pinned_by: Some(by_ada("broken checkout")),
             impaired: true,
-            waves: vec![asks],
-            ..one.clone()
+            waves: vec![unapproved],
+            ..running.clone()
+        },
+        rollout::Rollout {
+            state: "aborted".into(),
+            said: Some(rollout::Attribution { who: "drover-hub".into(), why: Some("stored reason".into()) }),
+            waves: vec![wave("canary", "later", 1, 0)],
+            next: false,
+            ..running.clone()
         },
     ];
-    let all: Vec<rollout::Rollout> = std::iter::once(one).chain(others).collect();
-    let mut text = rollouts::list_table(&all).text(LOOK);
-    all.iter().for_each(|one| text += &format!("--\n{}", rollouts::text(one, LOOK)));
-    let past = |number, state: &str, said| rollout::Past {
+    let all: Vec<rollout::Rollout> = std::iter::once(running).chain(others).collect();
+    let mut text = rollouts::list_table(&all).text(DISPLAY);
+    all.iter().for_each(|rollout| text += &format!("--\n{}", rollouts::text(rollout, DISPLAY)));
+    let past = |number, state: &str, said| rollout::PastRollout {
         number,
         release: "ab".repeat(32),
         commit: Some(OLD.into()),
@@ -70,10 +83,10 @@ fn a_rollout_says_how_far_it_is_who_is_in_trouble_and_what_to_do() {
         said,
         moved: 12,
         began_unix_millis: NOW - 3_600_000 * number,
-        ..rollout::Past::default()
+        ..rollout::PastRollout::default()
     };
-    let failed = rollout::Past { failed: vec![trouble("edge-07", true, "Degraded")], ..past(2, "failed", None) };
-    let history = [past(3, "aborted", Some(said("ugly"))), failed, past(1, "done", None)];
-    text += &format!("--\n{}", history::table(&history, LOOK).text(LOOK));
+    let failed = rollout::PastRollout { failed: vec![issue("edge-07", true, "Degraded")], ..past(2, "failed", None) };
+    let history = [past(3, "aborted", Some(by_ada("broken checkout"))), failed, past(1, "done", None)];
+    text += &format!("--\n{}", history::table(&history, DISPLAY).text(DISPLAY));
     golden("rollout.txt", &text);
 }

@@ -1,4 +1,4 @@
-//! `drover lint PATH`: what the hub would say of these files.
+//! `drover lint`: reports the defects that the hub would find in a working tree.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -7,46 +7,40 @@ use anyhow::Result;
 use hub_core::source::catalog::Defect;
 use hub_render::worktree::Offline;
 
-use crate::checkout::{Renders, Seen, hint};
-use crate::fleet::status::defect_line;
+use crate::checkout::{RenderOptions, SourceOptions, suggest_root_flag};
 use crate::output::table::{Look, Tone};
-use crate::output::{self, Output, document};
+use crate::output::{self, Output, defect_line, document};
 
-/// Arguments of `drover lint`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The folder that the source reads
+    /// Directory to check; the one that the hub's source points to
     #[arg(default_value = ".")]
     path: PathBuf,
     #[command(flatten)]
-    seen: Seen,
+    source_options: SourceOptions,
     #[command(flatten)]
-    renders: Renders,
+    render_options: RenderOptions,
     #[command(flatten)]
     output: Output,
 }
 
-/// Lists what is wrong and what is worth knowing; exit code 1 if anything is wrong.
-///
-/// # Errors
-/// The folder cannot be read.
+/// Prints defects and notes. Exits 1 if there is a defect.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
-    let role = arguments.seen.role()?;
-    let offline = Offline::load(&arguments.path, &role, &arguments.renders.renderer())?;
-    let found = offline.lint();
+    let role = arguments.source_options.role()?;
+    let offline = Offline::load(&arguments.path, &role, &arguments.render_options.renderer())?;
+    let findings = offline.lint();
     let lint = document::Lint {
         bundles: offline.catalog().bundles.len() + offline.catalog().held.len(),
         clusters: offline.clusters().len(),
-        defects: found.iter().map(defect).collect(),
+        defects: findings.iter().map(defect).collect(),
     };
-    arguments.output.show(&lint, |look| text(&lint, look))?;
-    output::tell(&format!("{}; {}", summary(&lint), role.words()));
-    hint(&role, &offline);
-    let is_fine = lint.defects.iter().all(|defect| defect.note);
-    Ok(if is_fine { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    arguments.output.show(&lint, |display| text(&lint, display))?;
+    output::write_stderr(&format!("{}; {}", summary(&lint), role.words()));
+    suggest_root_flag(&role, &offline);
+    let is_clean = lint.defects.iter().all(|defect| defect.note);
+    Ok(if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// A defect as it is shown.
 pub(super) fn defect(defect: &Defect) -> document::SourceDefect {
     document::SourceDefect {
         file: defect.file.clone(),
@@ -57,24 +51,24 @@ pub(super) fn defect(defect: &Defect) -> document::SourceDefect {
     }
 }
 
-/// A line each, as editors understand it; what is wrong comes first.
-fn text(lint: &document::Lint, look: Look) -> String {
-    let (notes, wrong): (Vec<_>, Vec<_>) = lint.defects.iter().partition(|defect| defect.note);
+/// Formats one `file:line: message` line per finding, defects before notes.
+fn text(lint: &document::Lint, display: Look) -> String {
+    let (notes, defects): (Vec<_>, Vec<_>) = lint.defects.iter().partition(|defect| defect.note);
     let line = |defect: &document::SourceDefect| {
-        let (word, tone) = if defect.note { ("note", Tone::Faint) } else { ("defect", Tone::Bad) };
-        let message = format!("{}: {}", tone.paint(word, look.has_colour), defect.message);
+        let (label, tone) = if defect.note { ("note", Tone::Faint) } else { ("defect", Tone::Bad) };
+        let message = format!("{}: {}", tone.paint(label, display.has_colour), defect.message);
         defect_line(&defect.file, defect.line, &message) + "\n"
     };
-    wrong.into_iter().chain(notes).map(line).collect()
+    defects.into_iter().chain(notes).map(line).collect()
 }
 
 fn summary(lint: &document::Lint) -> String {
     let notes = lint.defects.iter().filter(|defect| defect.note).count();
-    let wrong = lint.defects.len() - notes;
+    let defects = lint.defects.len() - notes;
     if lint.bundles + lint.clusters + lint.defects.len() == 0 {
-        return "nothing is declared here: declarations lie in drover.yaml or *.drover.yaml".to_owned();
+        return "no declarations found in drover.yaml or *.drover.yaml files".to_owned();
     }
-    let count = |number: usize, word| output::count(number as u64, word);
+    let count = |number: usize, label| output::count(number as u64, label);
     let (bundles, clusters) = (count(lint.bundles, "bundle"), count(lint.clusters, "cluster"));
-    format!("{bundles}, {clusters}: {}, {}", count(wrong, "defect"), count(notes, "note"))
+    format!("{bundles}, {clusters}: {}, {}", count(defects, "defect"), count(notes, "note"))
 }

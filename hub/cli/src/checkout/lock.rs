@@ -1,4 +1,4 @@
-//! `drover lock`: pins the charts and Kustomize bases that bundles take from elsewhere.
+//! `drover lock`: pins the remote Helm charts and Kustomize bases that bundles use.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -8,34 +8,30 @@ use hub_core::desired::lock::LOCK_FILE;
 use hub_core::source::tree::VENDOR_FOLDER;
 use hub_render::worktree::lock::{Outcome, lock};
 
-use super::Renders;
+use super::RenderOptions;
 use crate::output::{self, count};
 
-/// Arguments of `drover lock`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The folder that the source reads
+    /// Directory with the declarations; the one that the hub's source points to
     #[arg(default_value = ".")]
     path: PathBuf,
-    /// Fetch what is pinned already, too, and pin what comes
+    /// Also fetch charts and bases that are already pinned, and update their pins
     #[arg(long)]
     update: bool,
     #[command(flatten)]
-    renders: Renders,
+    render_options: RenderOptions,
 }
 
-/// Fetches what is not pinned yet, writes the file, and says what changed.
-///
-/// # Errors
-/// The folder or its lock cannot be read, or a chart cannot be fetched: then nothing is written.
+/// Fetches unpinned charts and bases, writes the lock file and prints the changes. Writes nothing if a fetch fails.
 pub fn run(arguments: &Arguments) -> Result<ExitCode> {
     let Outcome { lock, changes, is_partial } =
-        lock(&arguments.path, arguments.update, &arguments.renders.renderer()).map_err(Error::msg)?;
+        lock(&arguments.path, arguments.update, &arguments.render_options.renderer()).map_err(Error::msg)?;
     for change in &changes {
         output::write(&format!("{change}\n"))?;
     }
     if is_partial {
-        output::tell("some declarations are defective, and their charts are not looked at: `drover lint` lists them");
+        output::write_stderr("skipped the charts of declarations that have defects; run `drover lint` to list them");
     }
     let (mut pins, mut files) = (count(lock.charts.len() as u64, "chart"), "it".to_owned());
     if !lock.bases.is_empty() {
@@ -43,11 +39,14 @@ pub fn run(arguments: &Arguments) -> Result<ExitCode> {
         files += &format!(" and {VENDOR_FOLDER}");
     }
     if !changes.is_empty() {
-        output::tell(&format!("wrote {} with {pins}; commit {files}", arguments.path.join(LOCK_FILE).display()));
+        output::write_stderr(&format!(
+            "wrote {} with {pins}; commit {files}",
+            arguments.path.join(LOCK_FILE).display()
+        ));
     } else if lock.charts.is_empty() && lock.bases.is_empty() {
-        output::tell("no bundle uses a remote chart or base");
+        output::write_stderr("no bundle uses a remote chart or base");
     } else {
-        output::tell(&format!("{LOCK_FILE} is as it was: {pins}"));
+        output::write_stderr(&format!("{LOCK_FILE} is up to date: {pins}"));
     }
     Ok(ExitCode::SUCCESS)
 }

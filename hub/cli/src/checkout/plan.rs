@@ -1,4 +1,4 @@
-//! `drover plan --against REF`: what a change would do to the fleet, before it is merged.
+//! `drover plan`: previews what a Git change would do to the fleet.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -10,124 +10,118 @@ use hub_render::worktree::plan::{self, What};
 
 use super::lint::defect;
 use super::plan_text::{markdown, summary, text};
-use super::{Renders, Seen, commit, hint};
+use super::{RenderOptions, SourceOptions, commit, suggest_root_flag};
 use crate::output;
 use crate::output::plan as document;
 use crate::output::table::Look;
 
-/// Exit code with `--exit-code` where something would change.
+/// With `--exit-code`: the plan has changes.
 const CHANGES: u8 = 6;
-/// Exit code with `--exit-code` where the guard would hold something.
+/// With `--exit-code`: the deletion guard would block some of the changes.
 const GUARDED: u8 = 7;
 
-/// Arguments of `drover plan`.
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// What to compare with: the branch that a merge goes to, or any commit
+    /// Branch or commit to compare with, usually the merge target
     #[arg(long, value_name = "REF")]
     against: String,
-    /// A commit instead of the files as they are now
+    /// Plan this commit instead of the working tree
     #[arg(long, value_name = "REF")]
     commit: Option<String>,
-    /// The folder that the source reads
+    /// Directory with the declarations; the one that the hub's source points to
     #[arg(long, value_name = "PATH", default_value = ".")]
     source: PathBuf,
-    /// How to write the answer
+    /// Output format
     #[arg(short = 'o', long = "output", value_enum, default_value = "text", value_name = "FORMAT")]
-    format: Form,
-    /// Exit with 6 if anything would change, with 7 if the guard would hold some of it
+    format: OutputFormat,
+    /// Exit 6 if anything would change, or 7 if the deletion guard would block a change
     #[arg(long)]
     exit_code: bool,
     #[command(flatten)]
-    seen: Seen,
+    source_options: SourceOptions,
     #[command(flatten)]
-    renders: Renders,
+    render_options: RenderOptions,
 }
 
-/// The forms of a plan.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Form {
-    /// For people
+enum OutputFormat {
+    /// Human-readable text
     Text,
-    /// For a comment on a pull request
+    /// Markdown for a pull request comment
     Markdown,
-    /// For programs; docs/schemas/cli describes it
+    /// JSON; see docs/schemas/cli/plan.json
     Json,
-    /// The same as JSON, written as YAML
+    /// YAML with the same fields as JSON
     Yaml,
 }
 
-/// Compares, and says what would be added, changed and removed, and where.
-///
-/// # Errors
-/// The folder or the commits cannot be read.
 pub async fn run(arguments: Arguments) -> Result<ExitCode> {
-    let (role, renderer) = (arguments.seen.role()?, arguments.renders.renderer());
-    let place = commit::place(&arguments.source)?;
-    let (against, before) = commit::load(&place, &arguments.against, &role, None, &renderer).await?;
+    let (role, renderer) = (arguments.source_options.role()?, arguments.render_options.renderer());
+    let repo = commit::locate(&arguments.source)?;
+    let (against, before) = commit::load(&repo, &arguments.against, &role, None, &renderer).await?;
     let (commit, after) = match &arguments.commit {
         Some(reference) => {
-            let (commit, tree) = commit::load(&place, reference, &role, Some(&before), &renderer).await?;
+            let (commit, tree) = commit::load(&repo, reference, &role, Some(&before), &renderer).await?;
             (Some(commit), tree)
         }
         None => (None, Offline::load_after(&arguments.source, &role, Some(before.catalog()), &renderer)?),
     };
     let plan = document(plan::plan(&before, &after), against, commit);
     match arguments.format {
-        Form::Text => output::write(&text(&plan, Look::of_stdout()))?,
-        Form::Markdown => output::write(&markdown(&plan))?,
-        Form::Json => output::write_data(&output::json(&plan)?)?,
-        Form::Yaml => output::write_data(&output::yaml(&plan)?)?,
+        OutputFormat::Text => output::write(&text(&plan, Look::for_stdout()))?,
+        OutputFormat::Markdown => output::write(&markdown(&plan))?,
+        OutputFormat::Json => output::write_data(&output::json(&plan)?)?,
+        OutputFormat::Yaml => output::write_data(&output::yaml(&plan)?)?,
     }
     match arguments.format {
-        Form::Text => output::tell(&format!("{}; {}", summary(&plan), role.words())),
-        Form::Markdown | Form::Json | Form::Yaml => output::tell(&role.words()),
+        OutputFormat::Text => output::write_stderr(&format!("{}; {}", summary(&plan), role.words())),
+        OutputFormat::Markdown | OutputFormat::Json | OutputFormat::Yaml => output::write_stderr(&role.words()),
     }
-    hint(&role, &after);
+    suggest_root_flag(&role, &after);
     Ok(exit_code(&plan, arguments.exit_code))
 }
 
-fn exit_code(plan: &document::Plan, is_asked: bool) -> ExitCode {
+fn exit_code(plan: &document::Plan, is_detailed: bool) -> ExitCode {
     match plan {
         plan if !plan.defects.is_empty() => ExitCode::FAILURE,
-        plan if is_asked && !plan.holds.is_empty() => ExitCode::from(GUARDED),
-        plan if is_asked && !plan.changes.is_empty() => ExitCode::from(CHANGES),
+        plan if is_detailed && !plan.holds.is_empty() => ExitCode::from(GUARDED),
+        plan if is_detailed && !plan.changes.is_empty() => ExitCode::from(CHANGES),
         _ => ExitCode::SUCCESS,
     }
 }
 
-/// A plan in its fixed shape.
+/// Converts a plan to its `-o json` document.
 #[must_use]
 pub fn document(plan: plan::Plan, against: String, commit: Option<String>) -> document::Plan {
-    let object = |one: plan::ObjectChange| {
-        let change = match one.what {
+    let object = |entry: plan::ObjectChange| {
+        let change = match entry.what {
             What::Added => "added",
             What::Changed => "changed",
             What::Removed => "removed",
             What::Kept => "kept",
             What::HandedOver => "handedOver",
         };
-        let fields = one.fields.into_iter();
+        let fields = entry.fields.into_iter();
         let fields = fields.map(|field| document::Field { path: field.path, before: field.before, after: field.after });
         document::Object {
             change: change.into(),
-            object: one.object.to_string(),
-            other: one.other,
-            confirm: one.confirm,
+            object: entry.object.to_string(),
+            other: entry.other,
+            confirm: entry.confirm,
             fields: fields.collect(),
         }
     };
-    let change = |one: plan::Change| document::Change {
-        bundle: one.bundle,
-        clusters: one.clusters,
-        objects: one.objects.into_iter().map(object).collect(),
-        fold: one.fold,
+    let change = |change: plan::Change| document::Change {
+        bundle: change.bundle,
+        clusters: change.clusters,
+        objects: change.objects.into_iter().map(object).collect(),
+        fold: change.fold,
     };
-    let hold = |one: plan::GuardHold| document::GuardHold {
-        bundle: one.bundle,
-        clusters: one.clusters,
-        objects: one.objects,
-        empties: one.empties,
+    let hold = |hold: plan::GuardHold| document::GuardHold {
+        bundle: hold.bundle,
+        clusters: hold.clusters,
+        objects: hold.objects,
+        empties: hold.empties,
     };
     document::Plan {
         against,

@@ -1,7 +1,7 @@
-//! `drover cluster`: who belongs to the fleet.
+//! `drover cluster`: adds, lists and removes clusters.
 
 pub mod join_token;
-pub mod part;
+pub mod membership;
 pub mod remove;
 
 use std::process::ExitCode;
@@ -15,39 +15,41 @@ use crate::client::Client;
 use crate::fleet::get;
 use crate::output::Output;
 
-/// What to do.
 #[derive(Subcommand)]
-pub enum Verb {
-    /// Make a token with which spokes join
+pub enum Action {
+    /// Create a token that lets spokes join the fleet
     JoinToken(join_token::Arguments),
-    /// List the clusters
+    /// List clusters
     List {
-        /// How to show them
         #[command(flatten)]
         output: Output,
     },
-    /// Let a cluster leave the fleet; what runs there stays, without our marks
+    /// Remove a cluster from the fleet; by default its workloads keep running
+    ///
+    /// Delete the cluster's declaration from Git first. On removal, the spoke strips Drover's labels, annotations and
+    /// field ownership from every object. After that the hub forgets the cluster and rejects its certificate. The
+    /// removal waits while the spoke is disconnected, unless you pass --now.
     Remove(remove::Remove),
-    /// Let another spoke take a cluster's name, after a reinstallation
-    Replace(part::Arguments),
-    /// Refuse a cluster's certificate from now on
-    Revoke(part::Arguments),
+    /// Let a new spoke take over a cluster's name, for example after a reinstall
+    ///
+    /// The new spoke needs a new join token and an empty state directory.
+    Replace(membership::Arguments),
+    /// Revoke a cluster's certificate and disconnect its spoke
+    ///
+    /// The cluster can rejoin only with a join token that is created after the revocation.
+    Revoke(membership::Arguments),
 }
 
-/// Does it.
-///
-/// # Errors
-/// What went wrong and what to do next.
-pub async fn run(client: Client, verb: Verb) -> Result<ExitCode> {
-    match verb {
-        Verb::JoinToken(arguments) => join_token::run(client, arguments).await,
-        Verb::List { output } => get::run(client, get::What::Clusters { output }).await,
-        Verb::Remove(arguments) => remove::run(client, arguments).await,
-        Verb::Replace(arguments) => {
-            part::run(client, arguments, |cluster| Command::ReplaceCluster(ReplaceCluster { cluster })).await
+pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
+    match action {
+        Action::JoinToken(arguments) => join_token::run(client, arguments).await,
+        Action::List { output } => get::run(client, get::Resource::Clusters { output }).await,
+        Action::Remove(arguments) => remove::run(client, arguments).await,
+        Action::Replace(arguments) => {
+            membership::run(client, arguments, |cluster| Command::ReplaceCluster(ReplaceCluster { cluster })).await
         }
-        Verb::Revoke(arguments) => {
-            part::run(client, arguments, |cluster| Command::RevokeCluster(RevokeCluster { cluster })).await
+        Action::Revoke(arguments) => {
+            membership::run(client, arguments, |cluster| Command::RevokeCluster(RevokeCluster { cluster })).await
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What is asked about the fleet: how it stands and why.
+//! Commands that inspect or suspend the clusters and bundles of a running fleet.
 
 pub mod diff;
 pub mod explain;
@@ -9,18 +9,30 @@ pub mod suspend;
 
 use crate::output::table::Tone;
 
-/// The tone of a sync or health word.
+/// The colour of a sync or health state.
 #[must_use]
-pub fn tone(word: &str) -> Tone {
-    match word {
+pub fn tone(state: &str) -> Tone {
+    match state {
         "Applied" | "Healthy" => Tone::Good,
         "Failed" | "Degraded" => Tone::Bad,
         _ => Tone::Busy,
     }
 }
 
-/// A commit id or digest as people read it.
+/// Abbreviates a commit id or digest.
 #[must_use]
 pub fn short(id: &str) -> &str {
     id.get(..8).unwrap_or(id)
+}
+
+/// Like [`short`], but returns "none" for an empty id.
+#[must_use]
+pub fn short_or_none(id: &str) -> &str {
+    if id.is_empty() { "none" } else { short(id) }
+}
+
+/// Expands a bundle name to `source/bundle`. A name without a source belongs to the root source, `main`.
+#[must_use]
+pub fn qualify_bundle(name: &str) -> String {
+    if name.contains('/') { name.to_owned() } else { format!("main/{name}") }
 }

@@ -1,4 +1,4 @@
-//! `drover source`: what is read from Git.
+//! `drover source`: lists Git sources and approves rewritten history.
 
 pub mod approve;
 
@@ -11,26 +11,20 @@ use crate::client::Client;
 use crate::fleet::get;
 use crate::output::Output;
 
-/// What to do.
 #[derive(Subcommand)]
-pub enum Verb {
-    /// List the sources
+pub enum Action {
+    /// List Git sources
     List {
-        /// How to show them
         #[command(flatten)]
         output: Output,
     },
-    /// Accept a head that does not descend from the one before
+    /// Accept a head commit that does not descend from the previous one, for example after a force push
     Approve(approve::Arguments),
 }
 
-/// Does it.
-///
-/// # Errors
-/// What went wrong and what to do next.
-pub async fn run(client: Client, verb: Verb) -> Result<ExitCode> {
-    match verb {
-        Verb::List { output } => get::run(client, get::What::Sources { output }).await,
-        Verb::Approve(arguments) => approve::run(client, arguments).await,
+pub async fn run(client: Client, action: Action) -> Result<ExitCode> {
+    match action {
+        Action::List { output } => get::run(client, get::Resource::Sources { output }).await,
+        Action::Approve(arguments) => approve::run(client, arguments).await,
     }
 }

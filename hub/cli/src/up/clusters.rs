@@ -1,36 +1,32 @@
-//! Which clusters a run starts spokes for. Pure.
+//! Decides which clusters `drover up` starts spokes for.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
+use proto_wire::control::{Cluster, StatusResponse};
 
-use crate::output::count as count_of;
-use crate::view::{Cluster, Status};
+use crate::output;
 
-/// The label of clusters that no source declares.
+/// The label of the clusters that are generated when the source declares none.
 pub const LOCAL_LABEL: (&str, &str) = ("drover.dev/local", "true");
-/// The value of that label with which a declared cluster stays dark: no spoke is started for it.
-const DARK: &str = "off";
-/// Their names: this and a number, from 1 on.
+/// No spoke is started for a declared cluster whose [`LOCAL_LABEL`] has this value.
+const DISABLED: &str = "off";
+/// Generated clusters are named `local-1`, `local-2` and so on.
 const LOCAL_PREFIX: &str = "local-";
-/// Clusters of a source that declares none.
+/// How many clusters to generate without `--clusters`.
 pub const CLUSTERS_DEFAULT: u16 = 3;
 
 /// A real cluster to use in place of an in-memory one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kubeconfig {
-    /// The file.
     pub file: PathBuf,
-    /// The context in it; `None`: its current one.
+    /// `None` selects the file's current context.
     pub context: Option<String>,
 }
 
 impl Kubeconfig {
-    /// Reads `FILE[:CONTEXT]`; a file whose name has a colon wins over a context.
-    ///
-    /// # Errors
-    /// There is no such file.
+    /// Parses `FILE[:CONTEXT]`. If a file with the whole name exists, the colon is part of the file name.
     pub fn parse(text: &str) -> Result<Self> {
         let existing = |text: &str| Path::new(text).is_file().then(|| std::path::absolute(text)).transpose();
         if let Some(file) = existing(text)? {
@@ -42,45 +38,41 @@ impl Kubeconfig {
         {
             return Ok(Self { file, context: Some(context.to_owned()) });
         }
-        bail!("there is no file {text}; write FILE or FILE:CONTEXT")
+        bail!("kubeconfig {text} not found; expected FILE or FILE:CONTEXT")
     }
 }
 
-/// Whether a cluster is one of those that are made up where no source declares any.
+/// Whether `name` belongs to a generated cluster.
 fn is_local(name: &str) -> bool {
     name.strip_prefix(LOCAL_PREFIX).is_some_and(|number| number.parse::<u16>().is_ok())
 }
 
-/// What a spoke is started with.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Start {
-    /// The cluster that answers; `None`: one in memory.
+pub struct SpokeSpec {
+    /// `None` for an in-memory cluster.
     pub kubeconfig: Option<Kubeconfig>,
-    /// Whether a source declares the cluster. If not, its token carries [`LOCAL_LABEL`].
+    /// If false, the cluster's join token adds [`LOCAL_LABEL`].
     pub is_declared: bool,
 }
 
-/// The clusters to start spokes for, by name; `None` as long as no head of the source was accepted, since nobody knows
-/// yet what it declares. `has_joined`: whether a spoke of this run's folder joined under a name.
-///
-/// # Errors
-/// There are more real clusters than declared ones.
+/// The spokes to run, by cluster name. Returns `None` until the hub has accepted a commit, because the declared
+/// clusters are unknown before that. `has_joined` tells whether a spoke in the work directory has joined under a name.
 pub fn wanted(
-    status: &Status,
+    status: &StatusResponse,
     has_joined: impl Fn(&str) -> bool,
     count: Option<u16>,
     kubeconfigs: &[Kubeconfig],
-) -> Result<Option<BTreeMap<String, Start>>> {
-    if !status.sources.iter().any(|source| source.commit.is_some()) {
+) -> Result<Option<BTreeMap<String, SpokeSpec>>> {
+    if status.sources.iter().all(|source| source.commit.is_empty()) {
         return Ok(None);
     }
-    // A cluster whose declaration is gone keeps what it has, and so its spoke.
+    // A cluster keeps its workloads when its declaration is removed, so its spoke keeps running too.
     let was_declared = |name: &str| has_joined(name) && !is_local(name);
-    let is_dark = |cluster: &Cluster| cluster.labels.get(LOCAL_LABEL.0).is_some_and(|value| value == DARK);
+    let is_disabled = |cluster: &Cluster| cluster.labels.get(LOCAL_LABEL.0).is_some_and(|value| value == DISABLED);
     let declared: Vec<&str> = status
         .clusters
         .iter()
-        .filter(|cluster| (cluster.declared || was_declared(&cluster.cluster)) && !is_dark(cluster))
+        .filter(|cluster| (cluster.declared || was_declared(&cluster.cluster)) && !is_disabled(cluster))
         .map(|cluster| cluster.cluster.as_str())
         .collect();
     let is_declared = !declared.is_empty();
@@ -93,18 +85,18 @@ pub fn wanted(
     };
     if kubeconfigs.len() > names.len() {
         bail!(
-            "there are {} kubeconfigs and the source declares {}: {}\n\
-             declare more clusters or leave out kubeconfigs",
+            "got {} kubeconfigs, but the source declares only {}: {}\ndeclare more clusters or pass fewer \
+             --kubeconfig flags",
             kubeconfigs.len(),
-            count_of(names.len() as u64, "cluster"),
+            output::count(names.len() as u64, "cluster"),
             names.join(", ")
         );
     }
     let wanted = if kubeconfigs.is_empty() {
-        names.into_iter().map(|name| (name, Start { kubeconfig: None, is_declared })).collect()
+        names.into_iter().map(|name| (name, SpokeSpec { kubeconfig: None, is_declared })).collect()
     } else {
         let start = |(name, kubeconfig): (String, &Kubeconfig)| {
-            (name, Start { kubeconfig: Some(kubeconfig.clone()), is_declared })
+            (name, SpokeSpec { kubeconfig: Some(kubeconfig.clone()), is_declared })
         };
         names.into_iter().zip(kubeconfigs).map(start).collect()
     };

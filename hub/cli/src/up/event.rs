@@ -1,49 +1,48 @@
-//! What happens in a fleet, as a line each; and what happened between two states of it. Pure.
+//! Defines the events that `drover up` prints, and derives them by comparing two fleet statuses.
 
+use proto_wire::control::{Bundle, Cluster, Source, StatusResponse};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::fleet::short;
-use crate::fleet::status::defect_line;
-use crate::output::{ranking, time};
-use crate::view::{Bundle, Cluster, Source, Status};
+use crate::output::{describe_defect, non_empty, ranking, time};
 
-/// What kind of thing happened.
+/// The type of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// The work folder is ready and the programs are being started.
+    /// The work directory is ready and the processes are starting.
     Started,
-    /// The hub serves.
+    /// The hub is serving requests.
     Ready,
-    /// A source has another head.
+    /// A source has a new head commit.
     SourceChanged,
     /// A source cannot be fetched.
     SourceFailed,
-    /// Something is wrong in a source.
+    /// A source has a new defect.
     Defect,
     /// A spoke was started.
     ClusterStarted,
-    /// A spoke reached the hub.
+    /// A spoke connected to the hub.
     ClusterConnected,
-    /// A spoke lost the hub.
+    /// A spoke disconnected from the hub.
     ClusterDisconnected,
-    /// A bundle changed in a cluster.
+    /// A bundle's status changed in a cluster.
     BundleChanged,
-    /// A bundle is gone from a cluster.
+    /// A bundle was removed from a cluster.
     BundleRemoved,
-    /// Everything is as the heads ask for.
+    /// Every cluster matches Git and is healthy.
     Settled,
-    /// It no longer is.
+    /// The fleet is no longer settled, or did not settle in time.
     Unsettled,
-    /// A program ended that should run.
+    /// A spoke exited unexpectedly.
     Died,
-    /// The run is over, and all it started is ended.
+    /// All processes have been stopped.
     Ended,
 }
 
 impl Kind {
-    /// The word in JSON and in lines.
+    /// The same name as in JSON.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -65,34 +64,33 @@ impl Kind {
     }
 }
 
-/// `drover up -o json`: one line each
+/// One line of the output of `drover up -o json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Event {
-    /// What kind of thing happened.
+    /// The type of the event.
     pub kind: Kind,
-    /// When, by the clock of this machine.
+    /// When the event was observed, by the local clock.
     pub at: Option<String>,
-    /// The cluster; null: of none.
+    /// Cluster name; null if not applicable.
     pub cluster: Option<String>,
-    /// Full name of the bundle; null: of none.
+    /// Full bundle name, source/bundle; null if not applicable.
     pub bundle: Option<String>,
-    /// The commit, in full; null: of none.
+    /// Full commit id; null if not applicable.
     pub commit: Option<String>,
-    /// SHA-256 of what the bundle is assigned, in hexadecimal; null: nothing.
+    /// SHA-256 of the assigned variant, in hexadecimal; null if there is none.
     pub variant: Option<String>,
-    /// Sync of the bundle; null: of none.
+    /// The bundle's sync state; null if not applicable.
     pub sync: Option<String>,
-    /// Health of the bundle; null: of none.
+    /// The bundle's health; null if not applicable.
     pub health: Option<String>,
-    /// More about it, for people; null: there is no more.
+    /// Human-readable details; null if there are none.
     pub message: Option<String>,
-    /// Whether people may do without it: the content is as it was, or the whole cluster is away.
+    /// Omitted from human-readable output: only the commit changed, or the whole cluster is offline.
     #[serde(skip)]
     pub is_minor: bool,
 }
 
 impl Event {
-    /// An event of nothing in particular.
     #[must_use]
     pub fn new(kind: Kind, now_unix_millis: u64) -> Self {
         Self {
@@ -109,24 +107,22 @@ impl Event {
         }
     }
 
-    /// The same of a cluster.
     #[must_use]
-    pub fn of_cluster(self, cluster: &str) -> Self {
+    pub fn with_cluster(self, cluster: &str) -> Self {
         Self { cluster: Some(cluster.to_owned()), ..self }
     }
 
-    /// The same with more about it.
     #[must_use]
-    pub fn saying(self, message: impl Into<String>) -> Self {
+    pub fn with_message(self, message: impl Into<String>) -> Self {
         Self { message: Some(message.into()), ..self }
     }
 
-    /// The event as a line for people.
+    /// Formats the event as one human-readable line.
     #[must_use]
     pub fn line(&self) -> String {
-        // The time of day, in UTC, is enough beside a table.
+        // Show only the time of day, in UTC.
         let time = self.at.as_deref().and_then(|at| at.get(11..19)).unwrap_or("--:--:--");
-        let words = [
+        let fields = [
             self.cluster.as_deref(),
             self.bundle.as_deref(),
             self.commit.as_deref().map(short),
@@ -135,17 +131,17 @@ impl Event {
             self.message.as_deref(),
         ];
         let mut line = format!("{time} {}", self.kind.as_str());
-        for word in words.into_iter().flatten() {
+        for field in fields.into_iter().flatten() {
             line.push(' ');
-            line.push_str(&proto_model::printable::line(word));
+            line.push_str(&proto_model::printable::line(field));
         }
         line
     }
 }
 
-/// What happened between two states, the sources first. Before the first state there was nothing.
+/// The events between two statuses, source events first. Pass an empty status as `before` for the first one.
 #[must_use]
-pub fn changes(before: &Status, after: &Status, now_unix_millis: u64) -> Vec<Event> {
+pub fn changes(before: &StatusResponse, after: &StatusResponse, now_unix_millis: u64) -> Vec<Event> {
     let mut events = Vec::new();
     for source in &after.sources {
         let old = before.sources.iter().find(|old| old.source == source.source);
@@ -159,21 +155,19 @@ pub fn changes(before: &Status, after: &Status, now_unix_millis: u64) -> Vec<Eve
 }
 
 fn source_changes(old: Option<&Source>, new: &Source, now: u64, events: &mut Vec<Event>) {
-    if new.commit.is_some() && new.commit != old.and_then(|old| old.commit.clone()) {
-        let event = Event::new(Kind::SourceChanged, now).saying(format!("source {}", new.source));
-        events.push(Event { commit: new.commit.clone(), ..event });
+    if !new.commit.is_empty() && old.is_none_or(|old| old.commit != new.commit) {
+        let event = Event::new(Kind::SourceChanged, now).with_message(format!("source {}", new.source));
+        events.push(Event { commit: non_empty(&new.commit), ..event });
     }
-    if let Some(error) = &new.error
-        && old.and_then(|old| old.error.as_ref()) != Some(error)
-    {
-        events.push(Event::new(Kind::SourceFailed, now).saying(format!("source {}: {error}", new.source)));
+    if !new.error.is_empty() && old.is_none_or(|old| old.error != new.error) {
+        events.push(Event::new(Kind::SourceFailed, now).with_message(format!("source {}: {}", new.source, new.error)));
     }
     for defect in new.defects.iter().filter(|defect| !defect.note) {
         if old.is_some_and(|old| old.defects.contains(defect)) {
             continue;
         }
-        let line = defect_line(&defect.file, defect.line, &defect.message);
-        events.push(Event { bundle: defect.bundle.clone(), ..Event::new(Kind::Defect, now).saying(line) });
+        let line = describe_defect(defect);
+        events.push(Event { bundle: non_empty(&defect.bundle), ..Event::new(Kind::Defect, now).with_message(line) });
     }
 }
 
@@ -181,7 +175,7 @@ fn cluster_changes(old: Option<&Cluster>, new: &Cluster, now: u64, events: &mut 
     let was_connected = old.is_some_and(|old| old.connected);
     if new.connected != was_connected {
         let kind = if new.connected { Kind::ClusterConnected } else { Kind::ClusterDisconnected };
-        events.push(Event::new(kind, now).of_cluster(&new.cluster));
+        events.push(Event::new(kind, now).with_cluster(&new.cluster));
     }
     let old_bundles = old.map_or(&[][..], |old| &old.bundles);
     for bundle in &new.bundles {
@@ -190,7 +184,7 @@ fn cluster_changes(old: Option<&Cluster>, new: &Cluster, now: u64, events: &mut 
     }
     for bundle in old_bundles {
         if !new.bundles.iter().any(|new| new.bundle == bundle.bundle) {
-            let event = Event::new(Kind::BundleRemoved, now).of_cluster(&new.cluster);
+            let event = Event::new(Kind::BundleRemoved, now).with_cluster(&new.cluster);
             events.push(Event { bundle: Some(bundle.bundle.clone()), ..event });
         }
     }
@@ -206,16 +200,16 @@ fn bundle_change(old: Option<&Bundle>, new: &Bundle, cluster: &str, now: u64) ->
     if is_same_content && old.is_some_and(|old| old.commit == new.commit) {
         return None;
     }
-    let why = ranking::why(new);
+
     Some(Event {
         bundle: Some(new.bundle.clone()),
-        commit: new.commit.clone(),
-        variant: new.variant.clone(),
+        commit: non_empty(&new.commit),
+        variant: non_empty(&new.variant),
         sync: Some(new.sync.clone()),
         health: Some(new.health.clone()),
-        message: (!why.is_empty()).then_some(why),
-        // That a cluster is away is told once, not for each of its bundles.
+        message: non_empty(&ranking::main_reason(new)),
+        // An offline cluster is reported once, not once per bundle.
         is_minor: is_same_content || new.hold.as_ref().is_some_and(|hold| hold.kind == "offline"),
-        ..Event::new(Kind::BundleChanged, now).of_cluster(cluster)
+        ..Event::new(Kind::BundleChanged, now).with_cluster(cluster)
     })
 }

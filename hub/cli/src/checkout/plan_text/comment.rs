@@ -3,10 +3,9 @@
 use proto_model::printable;
 
 use super::blocks::{self, Block, Entry};
-use super::{clusters, hold_words, sign, summary};
-use crate::fleet::status::defect_line;
-use crate::output::count;
+use super::{clusters, describe_hold, sign, summary};
 use crate::output::plan::Plan;
+use crate::output::{count, defect_line};
 
 /// GitHub accepts 65,536 characters. The rest is left for text that a CI job adds.
 const COMMENT_BYTES_MAX: usize = 60_000;
@@ -48,10 +47,15 @@ fn head(plan: &Plan) -> String {
     }
     let defects = plan.defects.iter().map(|defect| defect_line(&defect.file, defect.line, &defect.message));
     out += &list(defects.map(|defect| format!("- {}\n", code(&defect))), "more defect");
-    let held =
-        plan.held.iter().map(|held| format!("\n> **{}** stays as it is: {}\n", line(&held.bundle), code(&held.why)));
+    let held = plan
+        .held
+        .iter()
+        .map(|held| format!("\n> **{}** is held and will not change: {}\n", line(&held.bundle), code(&held.why)));
     out += &list(held, "more held bundle");
-    out + &list(plan.holds.iter().map(|hold| format!("\n> **Guard:** {}\n", hold_words(hold))), "more guard hold")
+    out + &list(
+        plan.holds.iter().map(|hold| format!("\n> **Deletion guard:** {}\n", describe_hold(hold))),
+        "more guard hold",
+    )
 }
 
 fn list(items: impl ExactSizeIterator<Item = String>, noun: &str) -> String {

@@ -1,0 +1,94 @@
+//! Commands that change a rollout, such as pause, retry and rollback.
+//!
+//! Except for rollback, each command reads the current rollout first and sends its goal digest along, so the hub
+//! rejects the command if a newer rollout has started in between.
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use proto_wire::control::SteerRollout;
+use proto_wire::control::execute_request::Command;
+use proto_wire::control::steer_rollout::Order;
+
+use super::show;
+use crate::client::Client;
+use crate::fleet::qualify_bundle;
+use crate::output::Output;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Bundle, as SOURCE/NAME, or NAME for the source "main"
+    bundle: String,
+    /// Reason to record in the audit log
+    #[arg(long, default_value = "", hide_default_value = true)]
+    reason: String,
+    #[command(flatten)]
+    output: Output,
+}
+
+#[derive(clap::Args)]
+pub struct SkipArguments {
+    #[command(flatten)]
+    common: Arguments,
+    /// Cluster to exclude
+    #[arg(long)]
+    cluster: String,
+}
+
+#[derive(clap::Args)]
+pub struct RetryArguments {
+    #[command(flatten)]
+    common: Arguments,
+    /// Retry only this cluster [default: all failed clusters]
+    #[arg(long)]
+    cluster: Option<String>,
+}
+
+#[derive(clap::Args)]
+pub struct Rollback {
+    #[command(flatten)]
+    common: Arguments,
+    /// Release or commit to roll back to, as listed by `drover history`; a prefix is enough [default: the previous
+    /// successful release]
+    #[arg(long, value_name = "RELEASE", conflicts_with = "unpin")]
+    to: Option<String>,
+    /// Remove the pin and follow Git again
+    #[arg(long)]
+    unpin: bool,
+}
+
+/// Applies an action that takes no further arguments to the current rollout.
+pub async fn order(mut client: Client, arguments: Arguments, order: Order) -> Result<ExitCode> {
+    let goal = show::rollout(&mut client, &arguments.bundle).await?.goal;
+    send(client, arguments, SteerRollout { goal: goal.into(), order: order.into(), ..SteerRollout::default() }).await
+}
+
+pub async fn skip(mut client: Client, SkipArguments { common, cluster }: SkipArguments) -> Result<ExitCode> {
+    let goal = show::rollout(&mut client, &common.bundle).await?.goal.into();
+    let request = SteerRollout { goal, order: Order::Skip.into(), cluster, ..SteerRollout::default() };
+    send(client, common, request).await
+}
+
+pub async fn retry(mut client: Client, RetryArguments { common, cluster }: RetryArguments) -> Result<ExitCode> {
+    let goal = show::rollout(&mut client, &common.bundle).await?.goal.into();
+    let cluster = cluster.unwrap_or_default();
+    send(client, common, SteerRollout { goal, order: Order::Retry.into(), cluster, ..SteerRollout::default() }).await
+}
+
+pub async fn rollback(client: Client, Rollback { common, to, unpin }: Rollback) -> Result<ExitCode> {
+    let order = if unpin { Order::Unpin } else { Order::RollBack };
+    let release = to.unwrap_or_default();
+    send(client, common, SteerRollout { order: order.into(), release, ..SteerRollout::default() }).await
+}
+
+pub(super) async fn send(mut client: Client, arguments: Arguments, request: SteerRollout) -> Result<ExitCode> {
+    let request = SteerRollout { bundle: qualify_bundle(&arguments.bundle), ..request };
+    let response = client.execute(Command::SteerRollout(request), &arguments.reason).await?;
+    arguments.output.show_result(response)
+}
+
+impl Arguments {
+    pub(super) fn new(bundle: String, reason: String, output: Output) -> Self {
+        Self { bundle, reason, output }
+    }
+}
