@@ -1,16 +1,16 @@
-# The few commands that a checkout needs. Everything builds in the dev profile, so that one build serves all of them.
+# All targets except spoke and bench use the dev profile, so that they share one build.
 
 CARGO ?= cargo
 CARGO_TARGET_DIR ?= target
 DROVER := $(CARGO_TARGET_DIR)/debug/drover
 TESTKUBE := $(CARGO_TARGET_DIR)/debug/testkube
-# Where `make demo` keeps its fleet; empty: in a temporary folder that goes with it.
+# The folder in which `make demo` keeps its state. If empty, a temporary folder is used and deleted on exit.
 DIR ?=
-# memory, or kube for three real clusters (needs Go as well).
+# memory, or kube for three real clusters (needs Go).
 CLUSTERS ?= memory
 
 ifeq ($(CLUSTERS)$(if $(DIR),+),kube+)
-$(error DIR keeps clusters in memory only: real ones are made anew each time)
+$(error DIR cannot be used with CLUSTERS=kube, because real clusters are recreated on each run)
 endif
 
 # A nextest filterset, for example ONLY='package(hub-core) and test(rollout)'.
@@ -21,21 +21,21 @@ UP := up --source examples/retail $(if $(DIR),--dir $(DIR))
 .PHONY: help build spoke demo test test-upgrade test-full build-tests lint bench
 
 help:
-	@echo 'make demo                 a hub and six in-memory clusters on this machine'
-	@echo 'make demo CLUSTERS=kube   a hub and three real Kubernetes clusters (needs Go 1.26)'
-	@echo 'make demo DIR=fleet       the same, kept in a folder'
-	@echo 'make build                drover, drover-hub and drover-spoke, in target/debug'
-	@echo 'make spoke                the spoke as it is shipped: one static program, target/release/drover-spoke'
-	@echo 'make test                 all tests, with a sample of each sweep; ONLY=FILTERSET picks some'
-	@echo 'make test-upgrade         upgrade a running fleet from the baseline release'
-	@echo 'make test-full            all tests with complete sweeps, and the upgrade'
-	@echo 'make lint                 format, clippy, declarations, licences'
-	@echo 'make bench                speed against references taken in the same run (an hour)'
+	@echo 'make demo                 run a hub and six in-memory clusters on this machine'
+	@echo 'make demo CLUSTERS=kube   run a hub and three real Kubernetes clusters (needs Go 1.26)'
+	@echo 'make demo DIR=fleet       run the in-memory demo and keep its state in a folder'
+	@echo 'make build                build drover, drover-hub and drover-spoke in target/debug'
+	@echo 'make spoke                build the static release binary target/release/drover-spoke'
+	@echo 'make test                 run all tests, sampling the long sweeps; ONLY=FILTERSET selects tests'
+	@echo 'make test-upgrade         test upgrading a running fleet from the baseline release'
+	@echo 'make test-full            run all tests with complete sweeps, and the upgrade test'
+	@echo 'make lint                 check formatting, clippy, the example declarations and licences'
+	@echo 'make bench                run the benchmarks (about an hour)'
 
 build:
 	$(CARGO) build -p hub-server -p hub-cli -p spoke-agent
 
-# It is built for the target by name: only then does linking it statically leave build scripts and macros alone.
+# With an explicit --target, static linking does not apply to build scripts and procedural macros.
 HOST = $(shell rustc -vV | sed -n 's/^host: //p')
 spoke:
 	RUSTFLAGS='-C target-feature=+crt-static' $(CARGO) build --profile spoke --target $(HOST) -p spoke-agent
@@ -47,14 +47,14 @@ ifeq ($(CLUSTERS),kube)
 else ifeq ($(CLUSTERS),memory)
 	@exec $(DROVER) $(UP)
 else
-	@echo 'CLUSTERS is memory or kube' >&2; exit 2
+	@echo 'CLUSTERS must be memory or kube' >&2; exit 2
 endif
 
-# Always the whole workspace: a subset gives most dependencies other features, which compiles them again.
+# Always build the whole workspace: a subset enables different features, which recompiles most dependencies.
 build-tests:
 	$(CARGO) build --workspace --all-targets
 
-# Slots, of which most tests take four: see .config/nextest.toml.
+# --test-threads counts slots, and most tests take four; see .config/nextest.toml.
 NEXTEST = $(TESTKUBE) test --workspace --test-threads $$(($$(nproc) * 8))
 
 # A complete run needs every tool. Installing them first keeps a Go build from starving running tests.
@@ -80,9 +80,9 @@ lint: build-tests
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	$(DROVER) lint examples/retail
 	@if command -v cargo-deny >/dev/null; then cargo deny check bans licenses sources; \
-	else echo 'cargo-deny is not installed, so licences were not looked at (cargo install cargo-deny)' >&2; fi
+	else echo 'cargo-deny is not installed, so licences were not checked (cargo install cargo-deny)' >&2; fi
 
-# In the release profile, with the hub as a process of its own, and the spoke as it is shipped.
+# Benchmarks use release builds, a separate hub process and the static spoke.
 bench: spoke
 	$(CARGO) run --release --quiet -p tests-tools --bin testkube -- preflight
 	$(CARGO) run --release --quiet -p tests-tools --bin testkube -- build etcd kwok

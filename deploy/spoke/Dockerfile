@@ -1,4 +1,4 @@
-# The program and nothing else: it needs no shell, no C library and no certificates beside it.
+# The spoke is a static binary, and needs no shell, C library or CA bundle.
 #   make spoke && docker build -f deploy/spoke/Dockerfile -t registry.example.com/drover-spoke:TAG target/release
 FROM scratch
 COPY drover-spoke /usr/local/bin/drover-spoke

@@ -1,5 +1,5 @@
-# A spoke of Drover that may do everything; restricted.yaml has one that may do next to nothing by itself. Put your image and
-# the cluster's name where EDIT stands.
+# A Drover spoke with cluster-admin permissions; restricted.yaml has a least-privilege one. Replace EDIT with your image tag
+# and the cluster's name.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -11,7 +11,7 @@ metadata:
   name: drover-spoke
   namespace: drover-system
 ---
-# The spoke applies whatever Git says, in any namespace and of any kind, roles included.
+# Bundles can contain any kind in any namespace, including roles.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
@@ -25,8 +25,8 @@ subjects:
   name: drover-spoke
   namespace: drover-system
 ---
-# The spoke's key and certificate. What it applies and owns is kept in Secrets of drover-system; what of it is beyond 8 MiB,
-# compressed, in files here.
+# Holds the spoke's key and certificate. The ledger is stored in Secrets in drover-system; compressed content beyond
+# 8 MiB is stored here.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -46,7 +46,7 @@ metadata:
   labels: {app: drover-spoke}
 spec:
   replicas: 1
-  strategy: {type: Recreate}       # one spoke per cluster: its directory and its name have one user at a time
+  strategy: {type: Recreate}       # only one spoke may use the directory and the cluster name at a time
   selector:
     matchLabels: {app: drover-spoke}
   template:
@@ -65,7 +65,7 @@ spec:
         command: [/usr/local/bin/drover-spoke]
         args: [--dir, /var/lib/drover-spoke/state, --cluster, EDIT]
         env:
-        # Needed once, to join.
+        # Needed only for the first join.
         - name: DROVER_TOKEN
           valueFrom:
             secretKeyRef: {name: drover-join, key: token, optional: true}

@@ -1,6 +1,6 @@
-# A spoke of Drover that changes nothing by itself: every bundle names the service account with whose rights it is applied
-# (`serviceAccount:`), and one that names none is refused. admin.yaml has a spoke that may do everything. Put your image, the
-# cluster's name and the service accounts that bundles use where EDIT stands.
+# A Drover spoke that applies each bundle as the bundle's `serviceAccount`; a bundle without one fails. admin.yaml has a spoke
+# with cluster-admin permissions. Replace EDIT with your image tag, the cluster's name and the service accounts that your
+# bundles use.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -12,7 +12,7 @@ metadata:
   name: drover-spoke
   namespace: drover-system
 ---
-# In its own namespace: the ledger (Secrets), drover-status (a ConfigMap), the Lease, and Events about them.
+# The spoke's own state: the ledger Secrets, the drover-status ConfigMap, the Lease and Events.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -38,9 +38,9 @@ subjects:
   name: drover-spoke
   namespace: drover-system
 ---
-# Everything that it does for a bundle it does as the bundle's service account. It may be those that are named here, in any
-# namespace, as `resourceNames: [deployer, monitoring]`, and is as much as the mightiest of them. Without that line it could be
-# any. To name the namespace as well, bind a Role with this rule there in place of this ClusterRole.
+# The service accounts that the spoke may impersonate, for example `resourceNames: [deployer, monitoring]`. The names match in
+# any namespace, and the spoke is as powerful as the strongest of them. Without resourceNames it could impersonate any account.
+# To restrict the namespace too, replace this ClusterRole with a Role in that namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -64,10 +64,10 @@ subjects:
   name: drover-spoke
   namespace: drover-system
 ---
-# What it watches, to see drift and health. It asks for objects with the label drover.dev/owner alone, and of kinds without a status
-# for their metadata alone; but RBAC knows neither labels nor metadata, so who holds its token can read all of these. Secrets are
-# not among them: they can't be watched without being read. Kinds of your own come with a ClusterRole of yours that has the
-# label drover.dev/aggregate-to-spoke.
+# Watches for drift and health. The spoke requests only objects labelled drover.dev/owner, and only metadata for kinds without a
+# status. RBAC cannot enforce either, so its token can read all objects of these kinds. Secrets are left out, because watching
+# them requires read access. To add custom kinds, create a ClusterRole with the label
+# drover.dev/aggregate-to-spoke: "true".
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -141,7 +141,7 @@ subjects:
   name: drover-spoke
   namespace: drover-system
 ---
-# By its uid the cluster is known again.
+# The uid of kube-system identifies the cluster.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -165,8 +165,8 @@ subjects:
   name: drover-spoke
   namespace: drover-system
 ---
-# The spoke's key and certificate. What it applies and owns is kept in Secrets of drover-system; what of it is beyond 8 MiB,
-# compressed, in files here.
+# Holds the spoke's key and certificate. The ledger is stored in Secrets in drover-system; compressed content beyond
+# 8 MiB is stored here.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -186,7 +186,7 @@ metadata:
   labels: {app: drover-spoke}
 spec:
   replicas: 1
-  strategy: {type: Recreate}       # one spoke per cluster: its directory and its name have one user at a time
+  strategy: {type: Recreate}       # only one spoke may use the directory and the cluster name at a time
   selector:
     matchLabels: {app: drover-spoke}
   template:
@@ -205,7 +205,7 @@ spec:
         command: [/usr/local/bin/drover-spoke]
         args: [--dir, /var/lib/drover-spoke/state, --cluster, EDIT]
         env:
-        # Needed once, to join.
+        # Needed only for the first join.
         - name: DROVER_TOKEN
           valueFrom:
             secretKeyRef: {name: drover-join, key: token, optional: true}

@@ -1,4 +1,4 @@
-# 20 shops around Berlin. Number 1 is a canary; number 4 is dark.
+# 20 shops around Berlin. Number 1 is a canary; number 4 is offline.
 apiVersion: drover.dev/v1alpha1
 kind: Cluster
 metadata: {name: edge-berlin-01, labels: {tier: edge, region: berlin, canary: "true"}}

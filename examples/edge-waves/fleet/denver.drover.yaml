@@ -1,4 +1,4 @@
-# 20 shops around Denver. Number 17 is dark.
+# 20 shops around Denver. Number 17 is offline.
 apiVersion: drover.dev/v1alpha1
 kind: Cluster
 metadata: {name: edge-denver-01, labels: {tier: edge, region: denver}}

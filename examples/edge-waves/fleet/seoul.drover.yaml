@@ -1,4 +1,4 @@
-# 20 shops around Seoul. Number 1 is the canary, and numbers 7 and 13 are dark: nothing answers there.
+# 20 shops around Seoul. Number 1 is a canary; numbers 7 and 13 are offline.
 apiVersion: drover.dev/v1alpha1
 kind: Cluster
 metadata: {name: edge-seoul-01, labels: {tier: edge, region: seoul, canary: "true"}}

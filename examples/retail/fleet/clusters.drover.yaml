@@ -1,4 +1,4 @@
-# The fleet. A cluster is declared here once; its spoke joins under the same name.
+# Each cluster is declared once. Its spoke joins under the same name.
 apiVersion: drover.dev/v1alpha1
 kind: Cluster
 metadata:
@@ -25,7 +25,7 @@ metadata:
   name: store-osaka
   labels: {tier: store, region: apac}
 spec:
-  # This shop is chasing a bug: what a Cluster says beats the VariableSet of its tier.
+  # This shop is being debugged. A Cluster's variables override those of a VariableSet.
   variables: {storeId: 311, tenant: osaka, domain: osaka.shop.example.com, logLevel: debug}
   maintenance:
   - {schedule: "0 2 * * *", duration: 3h, timezone: Asia/Tokyo}

@@ -1,5 +1,5 @@
-# How a new release of the storefront moves across the fleet, and what it may never delete unasked. The times are for looking on:
-# in earnest a canary soaks for an hour or a day, and `windows: cluster` keeps the shops for their nights.
+# Waves and deletion guard for the storefront. The times are short for the demo. In production a canary would soak
+# for an hour or a day, and `windows: cluster` would limit updates to the nightly maintenance windows.
 apiVersion: drover.dev/v1alpha1
 kind: RolloutPolicy
 metadata: {name: shops-by-region}

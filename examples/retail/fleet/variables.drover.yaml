@@ -1,4 +1,4 @@
-# Values that many clusters share. Lowest first: a bundle's default, these sets in file order, a bundle's override, the Cluster.
+# Shared values. Precedence, lowest first: a bundle's default, these sets in file order, a bundle's override, the Cluster.
 apiVersion: drover.dev/v1alpha1
 kind: VariableSet
 metadata: {name: store-defaults}

@@ -1,4 +1,4 @@
-# Stock of all shops. The shops ask the data centres for it, so it runs only there.
+# The stock database. It runs only in the data centres, and the shops query it there.
 apiVersion: drover.dev/v1alpha1
 kind: Bundle
 metadata: {name: inventory-db}

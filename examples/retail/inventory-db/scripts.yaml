@@ -3,7 +3,7 @@ kind: ConfigMap
 metadata:
   name: inventory-db-scripts
 data:
-  # POSTGRES_USER and PGDATA belong to the shell, region to Drover.
+  # Drover binds region, and leaves POSTGRES_USER and PGDATA to the shell.
   10-schema.sh: |
     #!/bin/sh
     set -eu

@@ -35,4 +35,4 @@ spec:
         - {name: scripts, mountPath: /docker-entrypoint-initdb.d, readOnly: true}
       volumes:
       - {name: data, emptyDir: {sizeLimit: 1Gi}}
-      - {name: scripts, configMap: {name: inventory-db-scripts, defaultMode: 0555}}   # read as kubectl reads it: octal
+      - {name: scripts, configMap: {name: inventory-db-scripts, defaultMode: 0555}}   # octal, as kubectl reads it

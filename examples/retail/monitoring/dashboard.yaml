@@ -1,4 +1,4 @@
-# Grafana writes ${…} too. None of these names is listed by the bundle, so the text reaches the cluster byte for byte.
+# Grafana also uses ${…}. The bundle lists none of these names, so they reach the cluster unchanged.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,4 +1,4 @@
-# An agent in every cluster, and the dashboard that comes with it.
+# A monitoring agent and its dashboard, in every cluster.
 apiVersion: drover.dev/v1alpha1
 kind: Bundle
 metadata: {name: monitoring}
@@ -11,5 +11,5 @@ spec:
     scrapeInterval: {default: 30s}
   targets:
   - {name: everywhere, selector: {}}
-  overrides:                       # a shop's uplink is thin
+  overrides:                       # shops have little bandwidth
   - {selector: {matchLabels: {tier: store}}, variables: {scrapeInterval: 2m}}

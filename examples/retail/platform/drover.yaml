@@ -1,4 +1,4 @@
-# What everything else stands on: namespaces, and the Store that says which shop a cluster is.
+# The base for the other bundles: namespaces, and a Store resource that describes the shop.
 apiVersion: drover.dev/v1alpha1
 kind: Bundle
 metadata: {name: platform}
@@ -6,7 +6,7 @@ spec:
   variables:
     cluster: {}
     storeId: {}
-    tenant: {identity: true}       # part of an object's name: changing it removes that object, so the guard looks at it
+    tenant: {identity: true}       # used in an object name, so changing it deletes that object and the guard applies
     currency: {default: EUR}
     openingHours: {default: "00:00-24:00"}
   targets:

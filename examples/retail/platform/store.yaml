@@ -1,10 +1,10 @@
-# Applied once the definition in crd.yaml is established, which Drover waits for.
+# Drover applies this after the CRD in crd.yaml is Established.
 apiVersion: retail.example.com/v1
 kind: Store
 metadata:
   name: ${tenant}
 spec:
-  storeId: ${storeId|int}          # a number, as the schema wants it
+  storeId: ${storeId|int}          # the schema requires a number
   cluster: ${cluster.name}
   region: ${cluster.labels.region}
   currency: ${currency}

@@ -1,4 +1,4 @@
-# Who may talk to whom, and how much a container may take that says nothing.
+# Network policies, default resource limits and roles.
 apiVersion: drover.dev/v1alpha1
 kind: Bundle
 metadata: {name: policies}

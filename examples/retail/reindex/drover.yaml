@@ -1,4 +1,4 @@
-# Fills the search index once for each content of this folder, and keeps it fresh at night.
+# Builds the search index whenever this bundle changes, and refreshes it every night.
 apiVersion: drover.dev/v1alpha1
 kind: Bundle
 metadata: {name: reindex}

@@ -3,7 +3,7 @@ kind: ConfigMap
 metadata:
   name: reindex
 data:
-  # The shell's own ${…} stay; storeId is ours.
+  # Drover binds storeId, and leaves the shell's own ${…} unchanged.
   reindex.sh: |
     #!/bin/sh
     set -eu

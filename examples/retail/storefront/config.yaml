@@ -8,7 +8,7 @@ data:
     store.id=${storeId}
     store.currency=${currency}
     log.level=${logLevel}
-  # nginx has variables of its own, with and without braces. They are not in the bundle's list.
+  # The bundle does not list nginx's own variables, so they are left unchanged.
   nginx.conf: |
     log_format shop '${remote_addr} - ${request_time}s "$request" $status';
     server {

@@ -7,13 +7,13 @@ spec:
   dependsOn:
   - {bundle: platform, until: installed}
   rollout: shops-by-region
-  variables:                       # only these names are bound; every other ${…} stays as it is
+  variables:                       # only these names are bound; any other ${…} is left unchanged
     storeId: {}
     domain: {default: shop.example.com}
     currency: {default: EUR}
     logLevel: {default: warn}
     replicas: {default: 2}
-  targets:                         # the first match decides; no match, not deployed
+  targets:                         # the first match decides; clusters without a match do not get the bundle
   - {name: shops, selector: {matchLabels: {tier: store}}}
   - {name: online, selector: {matchExpressions: [{key: tier, operator: In, values: [dc]}]}}
   overrides:                       # every match applies, in order
