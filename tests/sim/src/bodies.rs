@@ -1,5 +1,5 @@
-//! Bodies by digest, as the hub's store holds them, and what the checks of the simulation read in
-//! them: worked out here anew, not asked of the code that is checked.
+//! The simulated body store, and the objects that each variant should produce. Expected objects are computed here,
+//! independently of the code under test.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,67 +16,66 @@ use serde_json::Value as Json;
 
 use crate::repo::{Bundle, render};
 
-/// Annotation with the revision of an object.
+/// Annotation that holds an object's revision.
 pub(crate) const REVISION: &str = "sim.test/revision";
 /// Annotation into which a variable is bound.
 pub(crate) const SITE: &str = "sim.test/site";
 
-/// What a pair puts into a cluster.
+/// The objects that a variant and its variables should produce in a cluster.
 pub type Expected = BTreeMap<Identity, Wanted>;
 
-/// One object of a pair.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
-    /// The text by which its content is known again.
+    /// Identifies the content; see [`payload`].
     pub text: String,
-    /// What is in it, of a ConfigMap whose bundle does not leave that alone.
+    /// The data of a ConfigMap, unless its bundle ignores that field.
     pub data: Option<Json>,
-    /// Whether it asks to stay when it is wanted no more.
+    /// Annotated to be kept instead of pruned.
     pub is_kept: bool,
-    /// Whether it asks for somebody's word before it goes.
+    /// Annotated to require approval before deletion.
     pub is_confirmed: bool,
-    /// Whether it asks to be made once and never changed.
+    /// Annotated to be created but never updated.
     pub is_made_once: bool,
-    /// Whether it may be made anew where it can't be changed.
+    /// May be deleted and recreated when an immutable field changes.
     pub is_made_anew: bool,
 }
 
 impl Wanted {
     fn of(bound: &Json, settings: &Settings) -> Self {
-        let says = |name: &str, word: &str| object::annotation(bound, name) == Some(word);
+        let has_annotation = |name: &str, value: &str| object::annotation(bound, name) == Some(value);
         let is = |kind: &str| bound.get("kind").is_some_and(|one| one == kind);
-        let asks_for_another = says(annotations::REPLACE, "recreate") || says(annotations::REPLACE, "orphan");
+        let allows_replace =
+            has_annotation(annotations::REPLACE, "recreate") || has_annotation(annotations::REPLACE, "orphan");
         Self {
             text: payload(bound),
             data: bound.get("data").filter(|_| is("ConfigMap") && settings.ignore.is_empty()).cloned(),
-            is_kept: says(annotations::PRUNE, "keep"),
-            is_confirmed: says(annotations::PRUNE, "confirm"),
-            is_made_once: says(annotations::APPLY, "createOnly"),
-            is_made_anew: is("Job") || asks_for_another,
+            is_kept: has_annotation(annotations::PRUNE, "keep"),
+            is_confirmed: has_annotation(annotations::PRUNE, "confirm"),
+            is_made_once: has_annotation(annotations::APPLY, "createOnly"),
+            is_made_anew: is("Job") || allows_replace,
         }
     }
 }
 
-/// The store of bodies. What was once in it stays.
+/// Bodies by digest. Nothing is ever removed.
 #[derive(Debug, Default)]
 pub struct Bodies {
     bytes: BTreeMap<Digest, Arc<[u8]>>,
-    /// What the hub keeps of them in memory.
     pub shelf: Shelf,
     expected: RefCell<BTreeMap<(Digest, Digest), Arc<Expected>>>,
     packed: RefCell<Packed>,
-    /// Bundles as they were rendered last, by name and whether it is for tier `b`.
+    /// The last render of each bundle, by name and by whether it is for tier `b`.
     rendered: BTreeMap<(String, bool), (Bundle, Digest)>,
 }
 
-/// Compressed bodies, by digest and the one that they were compressed against.
+/// Compressed bodies, by digest and compression base.
 type Packed = BTreeMap<(Digest, Option<Digest>), Arc<[u8]>>;
 
 impl Bodies {
-    /// The variant of a bundle, which is put into the store where it is new.
+    /// Renders a bundle, stores the variant and returns its digest.
     pub(crate) fn rendered(&mut self, name: &str, bundle: &Bundle, is_b: bool) -> Digest {
         let key = (name.to_owned(), is_b);
-        if let Some((_, digest)) = self.rendered.get(&key).filter(|(known, _)| known == bundle) {
+        if let Some((_, digest)) = self.rendered.get(&key).filter(|(cached, _)| cached == bundle) {
             return *digest;
         }
         let digest = render(bundle, is_b, self);
@@ -108,19 +107,18 @@ impl Bodies {
         digest
     }
 
-    /// What a pair puts into a cluster; `None` where a body is missing.
+    /// The objects that a pair should produce, or `None` if a body is missing.
     #[must_use]
     pub fn of_pair(&self, pair: &Pair) -> Option<Arc<Expected>> {
         let variables = Variables::decode(self.bytes.get(&pair.variables)?).ok()?;
         self.expected(&pair.variant, &variables)
     }
 
-    /// What a variant puts into a cluster with these variables.
     #[must_use]
     pub fn expected(&self, variant: &Digest, variables: &Variables) -> Option<Arc<Expected>> {
         let key = (*variant, variables.digest());
-        if let Some(known) = self.expected.borrow().get(&key) {
-            return Some(known.clone());
+        if let Some(cached) = self.expected.borrow().get(&key) {
+            return Some(cached.clone());
         }
         let list = Variant::decode(self.bytes.get(variant)?).ok()?;
         let mut out = Expected::new();
@@ -128,8 +126,8 @@ impl Bodies {
             let manifest: Json = serde_json::from_slice(self.bytes.get(digest)?).ok()?;
             let bound = bind::bind(&manifest, variables, &list.settings.binds).ok()?;
             let mut identity = object::identity(&bound).ok()?;
-            let is_wide = identity.kind.is_shared() || identity.kind.kind == "ClusterRole";
-            if identity.namespace.is_empty() && !is_wide {
+            let is_cluster_scoped = identity.kind.is_shared() || identity.kind.kind == "ClusterRole";
+            if identity.namespace.is_empty() && !is_cluster_scoped {
                 identity.namespace = list.settings.namespace.clone().unwrap_or_default();
             }
             out.insert(identity, Wanted::of(&bound, &list.settings));
@@ -139,13 +137,12 @@ impl Bodies {
         Some(out)
     }
 
-    /// The settings of a variant; `None` where its body is missing.
     #[must_use]
     pub fn settings(&self, variant: &Digest) -> Option<Settings> {
         Variant::decode(self.bytes.get(variant)?).ok().map(|list| list.settings)
     }
 
-    /// The message for an item of a session that names a body.
+    /// Builds the message for a session item that refers to a body.
     pub(crate) fn part(&self, item: &Item) -> Option<ToSpoke> {
         match item {
             Item::Variant { digest, base } => {
@@ -161,8 +158,8 @@ impl Bodies {
     }
 
     fn packed(&self, digest: Digest, base: Option<Digest>) -> Option<Arc<[u8]>> {
-        if let Some(known) = self.packed.borrow().get(&(digest, base)) {
-            return Some(known.clone());
+        if let Some(cached) = self.packed.borrow().get(&(digest, base)) {
+            return Some(cached.clone());
         }
         let prefix = match base {
             Some(base) => Some(self.bytes.get(&base)?.clone()),
@@ -175,7 +172,7 @@ impl Bodies {
     }
 }
 
-/// zstd, with an older version as prefix, as the hub sends it.
+/// Compresses like the hub: zstd with an older version as the prefix.
 fn pack(bytes: &[u8], prefix: &[u8]) -> std::io::Result<Vec<u8>> {
     let mut encoder =
         zstd::stream::write::Encoder::with_ref_prefix(Vec::new(), zstd::DEFAULT_COMPRESSION_LEVEL, prefix)?;
@@ -183,7 +180,7 @@ fn pack(bytes: &[u8], prefix: &[u8]) -> std::io::Result<Vec<u8>> {
     encoder.finish()
 }
 
-/// The text by which the content of an object is known again.
+/// The revision and site annotations, which together identify an object's content.
 #[must_use]
 pub(crate) fn payload(manifest: &Json) -> String {
     let text = |name| object::annotation(manifest, name).unwrap_or_default();

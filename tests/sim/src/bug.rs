@@ -1,77 +1,75 @@
-//! Planted bugs: lies told between the cores, to prove that the invariants see something. None of
-//! them is in the cores themselves.
+//! Bugs that can be planted to prove that the invariants detect them. All are injected between the cores, never into
+//! the cores themselves.
 
-/// A planted bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bug {
-    /// Reports are taken as if they were about the present generation.
+    /// Reports are treated as if they were for the current generation.
     OlderHealthCounted,
-    /// A spoke takes changes whatever their fence.
+    /// A spoke accepts deltas regardless of their fence.
     FenceSkipped,
-    /// A spoke deletes what bears its mark and is not named, whatever inventory and permit say.
+    /// A spoke deletes labelled objects that are no longer declared, ignoring the inventory and the permit.
     PruneWithoutPermit,
-    /// The ledger is called durable before it is.
+    /// A ledger write is acknowledged before it is durable.
     LedgerAfterApply,
-    /// A spoke says Applied as soon as it begins.
+    /// A spoke reports Applied as soon as it starts applying.
     AppliedBeforeApply,
-    /// Objects are deleted by name, whichever object bears it now.
+    /// Objects are deleted by name, without the uid precondition.
     DeleteByName,
-    /// Deltas name the root that they lead to as the one that they build on.
+    /// Deltas name their target root as their base.
     WrongBase,
-    /// The planner works with a guard that lets everything go.
+    /// The planner uses a guard that allows every deletion.
     GuardSkipped,
-    /// A spoke sees its own mark on every object.
+    /// A spoke sees its own owner label on every object.
     DoubleOwner,
-    /// Some changes of assignments never reach a stream.
+    /// Some assignment changes never reach a stream.
     RetargetLost,
     /// The log loses its last entry when the hub is killed.
     LogTailLost,
-    /// What goes over from one bundle to another is deleted instead.
+    /// An object that moves between bundles is deleted instead of transferred.
     HandOverDeletes,
-    /// A spoke sees a mark on what nobody marked.
+    /// A spoke sees an owner label on unowned objects.
     ForeignAdopted,
-    /// A spoke that searches for its marks is told that whatever bears one was applied.
+    /// Ledger recovery treats every object with an owner label as applied by Drover.
     MarksBelieved,
-    /// What a suspended bundle had applied is applied again.
+    /// Objects of a suspended bundle are applied again.
     SuspendedWritten,
-    /// The leader gives new content to whoever is suspended, too.
+    /// The leader assigns new content to suspended clusters.
     SuspendedMoved,
-    /// What asks to be kept is deleted instead of let go.
+    /// Objects annotated to be kept are deleted instead of orphaned.
     KeepIgnored,
-    /// A hub that comes back from an older state goes on in the epoch of before.
+    /// A hub restored from a backup keeps its old epoch.
     EpochKept,
-    /// Such a hub takes what it knows for what clusters hold.
+    /// A restored hub assumes that clusters still hold what the backup recorded.
     RecountSkipped,
-    /// An entry that was lost with its leader is agreed on later, whatever it was made from.
+    /// An entry lost with its leader is committed later, regardless of its parent revision.
     LateEntry,
-    /// What replicas bring is taken as said in the present session.
+    /// Relayed reports are attributed to the current session.
     SessionIgnored,
     /// The leader's clock runs four times too fast.
     ClockTooFast,
-    /// All clusters that are off their goal move as soon as one may.
+    /// All clusters that are not at their goal move as soon as one may.
     SlotsIgnored,
-    /// A rollout in which too many clusters failed goes on.
+    /// A rollout continues after exceeding its failure budget.
     BudgetIgnored,
-    /// The leader takes a closed window for an open one, and the other way round.
+    /// The leader treats closed windows as open, and open windows as closed.
     WindowsTurned,
-    /// What failed is tried again, and nobody said so.
+    /// A failed release is retried without an operator request.
     RetriedByItself,
-    /// The leader knows nothing of clusters that have what a rollout brought that was cut short.
+    /// The leader forgets clusters that run an unproven release from an interrupted rollout.
     UntriedForgotten,
-    /// A cluster of a later wave gets the goal as well.
+    /// A cluster in a later wave also gets the goal.
     WavesIgnored,
-    /// A rollout that waits for somebody's word is taken for done.
+    /// A rollout that is waiting for approval is marked as done.
     NobodyAsked,
-    /// Once the hub is gone, a spoke is told nothing of its cluster any more.
+    /// A spoke receives no watch events once the hub is gone.
     BlindAlone,
-    /// A head is published as whole though a bundle of it is not rendered.
+    /// A head is published as complete although one of its bundles failed to render.
     GapUntold,
-    /// Bundles do not remember that they took objects over.
+    /// Bundles do not record which objects were transferred to them.
     TakersForgotten,
 }
 
 impl Bug {
-    /// All of them.
     pub const ALL: &'static [Self] = &[
         Self::OlderHealthCounted,
         Self::FenceSkipped,

@@ -1,5 +1,4 @@
-//! How often each kind of fault and of ordinary event happened: a fault that never happens proves
-//! nothing.
+//! Counts faults and ordinary events, so that a test can check that the seeds exercise every kind.
 
 use std::collections::BTreeMap;
 
@@ -12,216 +11,177 @@ macro_rules! counted {
         pub enum $name { $($(#[$word_doc])* $word),+ }
 
         impl $name {
-            /// All of them.
             pub const ALL: &'static [Self] = &[$(Self::$word),+];
         }
     };
 }
 
 counted! {
-    /// A kind of fault.
     Fault {
-        /// A stream was cut.
         StreamCut,
-        /// Messages under way were lost with their stream.
+        /// In-flight messages were lost with their stream.
         MessagesLost,
-        /// A stream stood on both sides and carried nothing.
+        /// A stream stayed open at both ends but delivered nothing.
         HalfOpen,
         /// A message of an earlier stream arrived on a later one.
         LateToSpoke,
         /// A report arrived twice.
         Doubled,
-        /// A message took long, and all behind it.
+        /// A message was delayed, along with all messages behind it.
         Delayed,
         /// A spoke did not read for a while.
         SlowReader,
-        /// A spoke was killed.
         SpokeKilled,
         /// A spoke was killed between two effects of one step.
         SpokeKilledAtEffect,
-        /// A write of the ledger was cut short by that.
+        /// Killing a spoke interrupted a ledger write.
         StoreTorn,
-        /// A write of the ledger failed.
         StoreFailed,
-        /// A replica of the hub was killed.
         HubKilled,
-        /// A replica did not hear the others for a while.
+        /// A replica was temporarily partitioned from the others.
         ReplicaCutOff,
-        /// A replica heard late what was agreed on.
+        /// A replica received committed entries late.
         ReplicaBehind,
-        /// A leader was lost.
         LeaderLost,
-        /// Reports arrived late at the leader.
         ReportsLate,
-        /// The entry under way was in the log nevertheless.
+        /// The in-flight entry of a lost leader was committed.
         EntryKept,
-        /// The entry under way was lost.
+        /// The in-flight entry of a lost leader was dropped.
         EntryLost,
-        /// A replica began from a snapshot.
         HubFromSnapshot,
-        /// The hub came back from an older state.
+        /// The hub was restored from a backup.
         HubOlder,
-        /// A request was carried out and its answer lost.
+        /// A request was executed but its response was lost.
         AnswerLost,
-        /// A request was carried out after the spoke that made it had died.
+        /// A request was executed after the spoke that sent it had died.
         RequestOfTheDead,
-        /// The API server was away.
         ServerAway,
-        /// A watch began anew.
         WatchRestarted,
-        /// Somebody changed an object.
+        /// Another client edited an object.
         ForeignEdit,
-        /// Somebody took the marks off an object.
+        /// Another client removed an object's owner labels.
         MarksRemoved,
-        /// Somebody deleted an object.
         ForeignDelete,
-        /// Somebody put another object in the place of one that was about to be deleted.
+        /// Another client replaced an object just before the spoke deleted it.
         ForeignReplace,
-        /// Somebody made what a bundle is about to bring.
+        /// Another client created an object that a bundle was about to apply.
         ForeignMade,
-        /// Somebody changed the text of a ConfigMap.
+        /// Another client edited the data of a ConfigMap.
         ForeignTune,
-        /// Somebody asked on an object that hands are kept off it.
+        /// Another client disabled reconciliation of an object by annotation.
         HandsOff,
-        /// An API server asked everybody to wait.
+        /// An API server throttled all requests.
         Throttling,
-        /// A quota was used up.
         QuotaFull,
-        /// A change had no room in a ledger.
+        /// A change did not fit in a ledger.
         LedgerFull,
-        /// A webhook was down.
         WebhookDown,
-        /// A webhook refused dry-runs.
         DryRunsRefused,
-        /// Somebody copied an object under another name, marks included.
+        /// Another client copied an object under a new name, including its owner labels.
         MarksCopied,
         /// A workload failed or stalled.
         WorkloadFailed,
-        /// All records of a ledger were lost.
         LedgerLost,
-        /// A kind could not be listed in a search for marks.
+        /// Listing a kind failed during ledger recovery.
         KindUnlisted,
-        /// One pack of a ledger was lost.
         PackLost,
-        /// The Lease was lost for a while.
         LeaseLost,
-        /// The Lease went over to another spoke of the cluster.
+        /// The Lease moved to the cluster's standby spoke.
         LeaseMoved,
-        /// Another cluster answered under a name.
+        /// A different cluster connected under an existing name.
         Reinstalled,
-        /// The hub's wall clock jumped.
         ClockJump,
     }
 }
 
 counted! {
-    /// A kind of ordinary event.
     Event {
-        /// A commit added an object.
         ObjectAdded,
-        /// A commit changed an object.
         ObjectChanged,
-        /// A commit removed an object.
         ObjectRemoved,
         /// A commit moved an object from one bundle to another.
         ObjectMoved,
         /// A commit put one object into two bundles.
         ObjectDoubled,
-        /// A commit added a bundle.
         BundleAdded,
-        /// A commit removed a bundle.
         BundleRemoved,
-        /// A commit emptied a bundle.
         BundleEmptied,
-        /// A commit gave a bundle another name.
         BundleRenamed,
-        /// A commit left a bundle that can't be rendered.
+        /// A commit made a bundle fail to render.
         BundleSpoiled,
-        /// A commit changed the settings of a bundle.
         SettingsChanged,
-        /// A commit changed a variable.
         VariableChanged,
-        /// A commit changed a variable that is part of names.
+        /// A commit changed a variable that is used in object names.
         IdentityVariableChanged,
-        /// A commit changed a guard.
         GuardChanged,
-        /// A commit changed how a bundle reaches the clusters.
+        /// A commit changed a rollout policy.
         PolicyChanged,
-        /// A rollout began a wave.
         WaveBegun,
-        /// A rollout came to its end.
         RolledOut,
-        /// A rollout stopped, since too many clusters failed.
+        /// A rollout stopped because too many clusters failed.
         RolloutFailed,
-        /// An operator steered a rollout.
+        /// An operator acted on a rollout, other than by rolling back.
         Steered,
-        /// An operator took a bundle back to an older release.
+        /// An operator rolled a bundle back to an older release.
         RolledBack,
-        /// A commit went back to an earlier content.
+        /// A commit restored earlier content.
         Reverted,
-        /// A commit changed labels.
         LabelsChanged,
-        /// A commit no longer declared a cluster.
+        /// A commit removed a cluster's declaration.
         ClusterUndeclared,
-        /// The guard held something.
+        /// The guard held a deletion.
         Held,
-        /// An operator let deletions go.
+        /// An operator approved held deletions.
         Approved,
-        /// An operator replaced a cluster.
         Replaced,
-        /// An operator revoked a cluster.
         Revoked,
-        /// An operator removed a cluster.
         Removed,
-        /// A cluster left the fleet without its marks.
+        /// A cluster left the fleet and kept its objects, without owner labels.
         Left,
-        /// A cluster left the fleet without what it ran.
+        /// A cluster left the fleet and its objects were deleted.
         LeftEmpty,
-        /// An operator suspended something.
         Suspended,
-        /// An operator ended a suspension.
         Resumed,
-        /// A request of an operator was repeated.
         Repeated,
         /// An object was deleted by a spoke.
         Pruned,
-        /// An object was deleted to be made anew.
+        /// An object was deleted in order to be recreated.
         Recreated,
-        /// An object went that asks for somebody's word.
+        /// An object that requires confirmation was deleted.
         Confirmed,
-        /// An object went before its successors came.
+        /// An object was pruned before its replacements were applied.
         WentFirst,
-        /// An object was made anew without what it owns.
+        /// An object was recreated while its dependents were orphaned.
         ReplacedAlone,
-        /// Our marks were taken off an object that asks to be kept.
+        /// Owner labels were removed from an object annotated to be kept.
         Kept,
-        /// Our marks were taken off an object whose bundle or cluster went.
+        /// Owner labels were removed from an object because its bundle or cluster was removed.
         LeftBehind,
-        /// The fields of an object went over from one bundle to another.
+        /// An object's fields were transferred between bundles.
         HandedOver,
-        /// The fields of somebody else's object went over to a bundle.
+        /// A bundle adopted the fields of an object created by another client.
         Adopted,
-        /// Our marks were put on an object before it was made anew.
+        /// Owner labels were added to an object before it was recreated.
         Claimed,
-        /// A ledger was rebuilt from marks.
+        /// A ledger was rebuilt from owner labels.
         Rebuilt,
-        /// A spoke did as it was told at its cluster.
+        /// A spoke executed a local suspend or resume command.
         OrderObeyed,
-        /// A request met a used up quota.
+        /// A request exceeded a quota.
         OutOfQuota,
-        /// An operator let a hub go on that came back from an older state.
+        /// An operator resumed a hub that was restored from a backup.
         HubResumed,
-        /// A spoke said to such a hub what it holds.
+        /// A spoke reported its assignments to a restored hub.
         Recounted,
-        /// A stream asked for something at a replica that does not lead.
+        /// A follower forwarded a stream's command to the leader.
         Relayed,
-        /// A replica sent a spoke to another one.
+        /// A replica redirected a spoke to another replica.
         SentElsewhere,
         /// A delta was refused by a spoke.
         Nacked,
-        /// A spoke asked for what did not come.
+        /// A spoke requested missing bodies.
         Needed,
-        /// A spoke came back with what it held, and nothing was sent.
+        /// A spoke reconnected and was already up to date.
         Current,
     }
 }
@@ -234,7 +194,7 @@ pub struct Counts {
     refusals: BTreeMap<Reason, u64>,
 }
 
-/// Every reason that an API server can have.
+/// The failure reasons that the simulated API server injects.
 pub(crate) const REASONS: [Reason; 12] = [
     Reason::Invalid,
     Reason::Forbidden,
@@ -251,22 +211,18 @@ pub(crate) const REASONS: [Reason; 12] = [
 ];
 
 impl Counts {
-    /// A fault happened.
     pub fn fault(&mut self, fault: Fault) {
         *self.faults.entry(fault).or_default() += 1;
     }
 
-    /// Something ordinary happened.
     pub fn event(&mut self, event: Event) {
         *self.events.entry(event).or_default() += 1;
     }
 
-    /// A request was refused.
     pub fn refusal(&mut self, reason: Reason) {
         *self.refusals.entry(reason).or_default() += 1;
     }
 
-    /// Adds the counters of another run.
     pub fn add(&mut self, other: &Self) {
         for (fault, count) in &other.faults {
             *self.faults.entry(*fault).or_default() += count;
@@ -279,7 +235,7 @@ impl Counts {
         }
     }
 
-    /// What never happened.
+    /// The faults, events and refusals that never occurred.
     #[must_use]
     pub fn missing(&self) -> Vec<String> {
         let faults = Fault::ALL.iter().filter(|one| !self.faults.contains_key(one));

@@ -1,5 +1,5 @@
-//! What every cluster's ledger said, one durable root after another, and how much of it its spoke
-//! has been told. Read from the records that were stored, not from the spoke.
+//! The sequence of durable ledger roots of each cluster, and how many of them the spoke knows to be durable. Built from
+//! the stored records, not from the spoke's memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,34 +12,31 @@ use spoke_core::ledger::{Ledger, ROOT_KEY};
 
 use crate::bodies::{Bodies, Expected};
 
-/// One durable root.
 #[derive(Clone, Debug)]
 pub struct Root {
-    /// Its fence.
     pub fence: Fence,
     /// The digest over its entries.
     pub root: Digest,
-    /// Its entries.
     pub entries: BTreeMap<String, Entry>,
-    /// What the hub has suspended.
+    /// Suspensions set at the hub.
     pub suspensions: Suspensions,
-    /// What was suspended at the cluster.
+    /// Suspensions set locally at the cluster.
     pub suspensions_here: Suspensions,
 }
 
-/// The ledger of one cluster as it is and was.
+/// The current and past states of one cluster's ledger.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// Durable roots, oldest first. Of long ago, only those that may still matter.
+    /// Durable roots, oldest first.
     pub roots: Vec<Root>,
-    /// How many of them the spoke has been told to be durable, at least.
+    /// A lower bound on the number of roots that the spoke knows to be durable.
     pub known: usize,
-    /// Inventories as they are durable.
+    /// Durable inventories, by bundle.
     pub inventories: BTreeMap<String, Inventory>,
 }
 
 impl History {
-    /// A record became durable, or was deleted.
+    /// Records a durable write, or a deletion if `bytes` is `None`.
     pub(crate) fn record(&mut self, key: &str, bytes: Option<&[u8]>) -> Result<(), String> {
         if let Some(bundle) = Inventory::bundle_of(key) {
             match bytes {
@@ -64,7 +61,7 @@ impl History {
         Ok(())
     }
 
-    /// The spoke has been told that all of this is durable.
+    /// Marks all roots as acknowledged to the spoke.
     pub(crate) fn told(&mut self) {
         self.known = self.roots.len();
     }
@@ -74,8 +71,7 @@ impl History {
         &self.roots[self.known.saturating_sub(1).min(self.roots.len())..]
     }
 
-    /// Where the entry of a bundle came to be what it is in a root, as the place of the first root
-    /// in an unbroken row that has it.
+    /// The index of the first root in the unbroken run, ending at `root`, in which the bundle's entry is unchanged.
     #[must_use]
     pub fn since(&self, bundle: &str, root: &Root) -> usize {
         let is_other = |one: &Root| one.entries.get(bundle) != root.entries.get(bundle);
@@ -84,7 +80,6 @@ impl History {
         before.map_or(0, |at| at + 1)
     }
 
-    /// The newest durable root.
     #[must_use]
     pub fn last(&self) -> Option<&Root> {
         self.roots.last()
@@ -100,12 +95,12 @@ impl History {
     }
 }
 
-/// Whether what is applied is of a text, or what is left of that without the parts that somebody fights for.
+/// Whether an applied payload matches the expected text. Empty parts match, because the spoke omits contested fields.
 fn is_of(text: &str, payload: &str) -> bool {
     text.split('/').zip(payload.split('/')).all(|(wanted, sent)| sent.is_empty() || sent == wanted)
 }
 
-/// The settings with which an entry of a ledger runs its bundle.
+/// The bundle settings of a ledger entry.
 #[must_use]
 pub(crate) fn settings(bodies: &Bodies, entry: Option<&Entry>) -> Option<Settings> {
     match entry? {
@@ -114,7 +109,7 @@ pub(crate) fn settings(bodies: &Bodies, entry: Option<&Entry>) -> Option<Setting
     }
 }
 
-/// What an entry of a ledger puts into the cluster.
+/// The objects that a ledger entry should produce.
 #[must_use]
 pub(crate) fn expected(bodies: &Bodies, entry: Option<&Entry>) -> Option<Arc<Expected>> {
     match entry? {

@@ -1,13 +1,12 @@
-//! A whole fleet in one thread: the hub's and the spokes' pure cores, in-memory clusters, a network
-//! and people, driven by one queue of events in virtual time.
+//! Deterministic simulation of a whole fleet in one thread. One event queue in virtual time drives the hub and spoke
+//! cores, in-memory clusters, a network and operators.
 //!
-//! Everything that happens follows from the seed: the same seed tells the same story, byte for
-//! byte. While a [`World`] runs, faults of every kind happen to it ([`Fault`]) and the
-//! [`invariants`] look at each step; then the faults stop, and everything must settle. The first
-//! broken invariant ends the run.
+//! The seed determines the run, byte for byte. While a [`World`] runs, it injects faults of every kind ([`Fault`]) and
+//! checks the [`invariants`] at each step. Then the faults stop and the fleet must settle. The first violation ends the
+//! run.
 //!
-//! To prove that the invariants see something, a run can carry a planted [`Bug`]: a lie in the
-//! wiring between the cores, never in the cores themselves.
+//! To prove that the invariants detect errors, a run can include a planted [`Bug`]. Bugs are injected between the
+//! cores, never into the cores themselves.
 
 mod bodies;
 mod bug;

@@ -1,17 +1,14 @@
-//! The dice: splitmix64, so that a seed means the same run on every machine and for ever.
+//! A splitmix64 random number generator, so that a seed produces the same run on every machine and in every version.
 
-/// A source of numbers that follow from a seed.
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
 
 impl Rng {
-    /// From a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(seed ^ 0x5eed_5eed_5eed_5eed)
     }
 
-    /// The next number.
     pub fn number(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -30,18 +27,18 @@ impl Rng {
         first + self.below(last.saturating_sub(first) + 1)
     }
 
-    /// Whether something happens that does so `per_mille` times in a thousand.
+    /// Returns true with a probability of `per_mille` in 1000.
     pub fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1000) < per_mille
     }
 
-    /// One of a list; `None` where it is empty.
+    /// A random element, or `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, all: &'a [T]) -> Option<&'a T> {
         let at = self.below(all.len() as u64);
         all.get(usize::try_from(at).unwrap_or_default())
     }
 
-    /// A place in a list of this length.
+    /// A random index below `len`.
     pub fn place(&mut self, len: usize) -> usize {
         usize::try_from(self.below(len as u64)).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! One run: a rough time, then calm, rest, and the loss of the hub.
+//! Runs one seed through its phases: fault injection, settling, a quiet period, and the loss of the hub.
 
 use proto_model::limits;
 
@@ -7,41 +7,36 @@ use crate::counts::Counts;
 use crate::invariants::{Violation, hub_loss, liveness};
 use crate::world::World;
 
-/// How a run is made.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// Everything follows from it.
     pub seed: u64,
-    /// A planted bug.
     pub bug: Option<Bug>,
-    /// Whether the story is kept.
+    /// Whether to record a trace.
     pub is_told: bool,
 }
 
-/// What came of a run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// The first broken invariant.
+    /// The first invariant violation.
     pub violation: Option<Violation>,
-    /// What happened how often.
     pub counts: Counts,
-    /// The last of what happened, in words, where it was kept.
+    /// The last lines of the trace, if one was recorded.
     pub story: String,
 }
 
-/// How long faults happen.
+/// How long faults are injected.
 const ROUGH_MILLIS: u64 = 45_000;
-/// How long everything may take to settle: the longest wait between two tries, a few times, and the
-/// span after which a contested field is corrected again.
+/// The time allowed for settling: several maximum retry delays, plus the pause before a contested field is corrected
+/// again.
 const SETTLE_MILLIS: u64 = 1_200_000;
-/// How long nothing may happen after that.
+/// The length of the quiet period, in which nothing may be written.
 const REST_MILLIS: u64 = 300_000;
-/// How long clusters are left without a hub: longer than correction pauses for what somebody contested before.
+/// How long clusters run without a hub. Longer than the pause in correcting a contested field.
 const ALONE_MILLIS: u64 = 900_000;
-/// Steps in which it is looked whether everything settled.
+/// The interval between checks of whether the fleet has settled.
 const LOOK_MILLIS: u64 = 2_000;
 
-/// Runs a seed to its end, or to the first broken invariant.
+/// Runs a seed to the end, or to the first invariant violation.
 #[must_use]
 pub fn run(settings: Settings) -> Outcome {
     let mut world = World::new(settings.seed, settings.bug, settings.is_told);
@@ -49,7 +44,7 @@ pub fn run(settings: Settings) -> Outcome {
     Outcome { violation: world.violation().cloned(), counts: world.counts().clone(), story: world.story() }
 }
 
-/// Whether everything settles before a time, with no invariant broken.
+/// Whether the fleet settles before the deadline without a violation.
 fn settles(world: &mut World, deadline_millis: u64) -> bool {
     while world.violation().is_none() {
         let unsettled = liveness::unsettled(world);
@@ -68,28 +63,28 @@ fn drive(world: &mut World) {
     world.run_until(ROUGH_MILLIS);
     world.calm_down();
     let deadline = world.now_millis() + SETTLE_MILLIS;
-    // People look at the fleet, and spokes come back, before anything can have settled.
+    // The fleet cannot settle before operators have acted and spokes have reconnected.
     world.run_until(ROUGH_MILLIS + 60_000);
     if !settles(world, deadline) {
         return;
     }
     if world.has_unmarked() {
-        // No watch tells what became of such an object, only the next look at it.
+        // Objects without owner labels are not watched, so wait for the next poll.
         world.run_until(world.now_millis() + limits::UNWATCHED_MILLIS);
         if !settles(world, deadline + limits::UNWATCHED_MILLIS) {
             return;
         }
     }
-    // What is written late, such as what was learnt of objects, is written by then.
+    // Wait for deferred writes, such as inventory updates.
     world.run_until(world.now_millis() + 30_000);
     world.rest(true);
     world.run_until(world.now_millis() + REST_MILLIS);
     world.rest(false);
     let unsettled = liveness::unsettled(world);
     if !unsettled.is_empty() {
-        return world.report("liveness", format!("it settled, and then {}", unsettled.join("; ")));
+        return world.report("liveness", format!("the fleet became unsettled again: {}", unsettled.join("; ")));
     }
-    // What left the fleet need not have settled.
+    // Clusters that left the fleet need not have settled.
     let clusters = world.fleet().map(|fleet| fleet.clusters.keys().cloned().collect::<Vec<_>>());
     let ledgers = hub_loss::ledgers(world, &clusters.unwrap_or_default());
     world.lose_hub();

@@ -1,13 +1,12 @@
-//! What happened, in words: the last of it is printed with a broken invariant.
+//! Records a text trace of a run. Its last lines are printed when an invariant is violated.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 
-/// Lines that are kept, where `DROVER_SIM_LINES` does not say how many.
+/// The number of lines kept unless `DROVER_SIM_LINES` is set.
 const KEPT: usize = 400;
 
-/// The story of a run. Words cost time, so a run is told only where somebody listens: the first run
-/// of a seed is silent, and the same seed is run again to hear what went wrong.
+/// Formatting is slow, so a seed first runs without a trace, and runs again with one only if it fails.
 #[derive(Debug, Default)]
 pub(crate) struct Story {
     is_told: bool,
@@ -17,8 +16,8 @@ pub(crate) struct Story {
 
 impl Story {
     pub(crate) fn new(is_told: bool) -> Self {
-        let said = std::env::var("DROVER_SIM_LINES").ok();
-        let kept = said.and_then(|said| said.parse().ok()).unwrap_or(KEPT);
+        let configured = std::env::var("DROVER_SIM_LINES").ok();
+        let kept = configured.and_then(|configured| configured.parse().ok()).unwrap_or(KEPT);
         Self { is_told, kept, lines: VecDeque::new() }
     }
 
@@ -37,11 +36,10 @@ impl Story {
         self.is_told
     }
 
-    /// The last lines.
     pub(crate) fn text(&self) -> String {
         let mut out = String::new();
         for line in &self.lines {
-            // Writing to a text has no way to fail.
+            // Writing to a String cannot fail.
             let _ = writeln!(out, "{line}");
         }
         out

@@ -1,15 +1,15 @@
-//! Without faults everything settles at once, and nothing is written twice.
+//! Tests that a fleet without faults settles and then stops writing, with or without its hub.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use tests_sim::World;
 use tests_sim::invariants::liveness;
 
-/// Clusters join, which takes people a moment; a rollout may wait for its window, which opens every other minute;
-/// then everything is applied.
+/// Enough time for operators to enroll the clusters, for a rollout window to open (every second minute), and for all
+/// applies.
 const SETTLED_MILLIS: u64 = 150_000;
 
 #[test]
-fn a_world_without_faults_settles_and_rests() {
+fn settles_and_stops_writing_without_faults() {
     for seed in 0..20 {
         let mut world = World::new(seed, None, false);
         world.calm_down();
@@ -22,7 +22,7 @@ fn a_world_without_faults_settles_and_rests() {
 }
 
 #[test]
-fn a_cluster_without_its_hub_is_kept_for_as_long_as_it_takes() {
+fn corrects_drift_for_days_without_hub() {
     let mut world = World::new(3, None, false);
     world.calm_down();
     world.run_until(SETTLED_MILLIS);

@@ -1,4 +1,4 @@
-//! Planning what is dirty equals planning everything.
+//! Tests that incremental planning gives the same result as planning every bundle.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
@@ -31,11 +31,11 @@ impl Facts for World {
 }
 
 impl World {
-    /// A variant of some objects out of a few.
+    /// Creates a variant with random objects from a small pool.
     fn variant(&mut self, rng: &mut Rng) -> Pair {
         let kind = if rng.chance(50) { "PersistentVolumeClaim" } else { "ConfigMap" };
         let first = rng.below(20);
-        // Often two bundles name the same: then one hands it over to the other.
+        // Bundles often declare the same objects, which causes transfers.
         let objects = (first..first + rng.below(24)).map(|n| {
             let kind = GroupKind::of("v1", kind);
             let prunes = [Prune::Delete, Prune::First, Prune::Confirm, Prune::Keep];
@@ -44,7 +44,7 @@ impl World {
         });
         let objects = Identities { objects: objects.collect(), orphans: rng.chance(100) };
         let variant = Digest::of(format!("{objects:?}").as_bytes());
-        // Some bodies have not arrived.
+        // Some bodies are missing.
         if rng.chance(980) {
             self.0.insert(variant, Arc::new(objects));
         }
@@ -52,7 +52,7 @@ impl World {
     }
 }
 
-/// One cluster after the other, whatever becomes of them.
+/// A policy that updates a few clusters at a time and continues after failures.
 const PACED: &str = r#"{"waves": [{"take": 1}, {"maxConcurrent": 2}], "deadline": "1h", "onFailure": "continue"}"#;
 
 fn head(rng: &mut Rng, world: &mut World, fleet: &Fleet, commit: u64) -> publish::Head {
@@ -98,43 +98,47 @@ fn declared(rng: &mut Rng) -> BTreeMap<String, BTreeMap<String, String>> {
     names.map(|n| (format!("c{n}"), labels.clone())).collect()
 }
 
-fn drain(waiting: &mut Waiting, fleet: &mut Fleet, world: &World, now: u64, what: &str) {
+fn drain(queue: &mut Waiting, fleet: &mut Fleet, world: &World, now: u64, context: &str) {
     let guard = Guard::default();
-    let _ = waiting.mind_clocks(fleet, now, now);
-    while let Some(next) = waiting.next(fleet, world, &guard, now) {
-        assert_eq!(next.complaints, [], "{what}");
+    let _ = queue.mind_clocks(fleet, now, now);
+    while let Some(next) = queue.next(fleet, world, &guard, now) {
+        assert_eq!(next.complaints, [], "{context}");
         fleet.apply(&next.entry).unwrap();
     }
     let everything =
-        planner::plan(&mut planner::Survey::default(), fleet, world, &guard, waiting.around(), fleet.bundles.keys());
-    assert_eq!(everything.groups, [[]; 0], "{what}: nothing is dirty, and yet there is something to do");
+        planner::plan(&mut planner::Survey::default(), fleet, world, &guard, queue.around(), fleet.bundles.keys());
+    assert_eq!(
+        everything.groups,
+        [[]; 0],
+        "{context}: the incremental planner is idle, but a full plan proposes moves"
+    );
 }
 
 #[test]
-fn what_is_dirty_is_all_there_is_to_plan() {
+fn incremental_plan_equals_full_plan() {
     for seed in 0..tests_tools::quick_or_full(20, 300) {
         let mut rng = Rng::new(seed);
-        let (mut world, mut fleet, mut waiting) = (World::default(), Fleet::new("h"), Waiting::new());
+        let (mut world, mut fleet, mut queue) = (World::default(), Fleet::new("h"), Waiting::new());
         let mut now = 1_700_000_000_000;
-        waiting.push(Command::Source {
+        queue.push(Command::Source {
             source: "main".into(),
             url: "/r".into(),
             reference: "main".into(),
             path: String::new(),
             verified: false,
         });
-        drain(&mut waiting, &mut fleet, &world, now, "the beginning");
+        drain(&mut queue, &mut fleet, &world, now, "initial state");
         for step in 0..25 {
             now += rng.below(8 * 3_600_000);
-            let what = format!("seed {seed}, step {step}");
+            let context = format!("seed {seed}, step {step}");
             if rng.chance(250) {
                 let declare = publish::declare(&fleet, "main", &declared(&mut rng));
-                declare.into_iter().for_each(|command| waiting.push(command));
+                declare.into_iter().for_each(|command| queue.push(command));
             } else {
                 let head = head(&mut rng, &mut world, &fleet, step);
-                publish::publish(&fleet, &head).into_iter().for_each(|command| waiting.push(command));
+                publish::publish(&fleet, &head).into_iter().for_each(|command| queue.push(command));
             }
-            drain(&mut waiting, &mut fleet, &world, now, &what);
+            drain(&mut queue, &mut fleet, &world, now, &context);
         }
     }
 }

@@ -1,30 +1,30 @@
-//! Planted bugs: each is found by the seeds, by the invariant that is there for it.
+//! Tests that each planted bug is detected by the invariant intended for it.
 #![allow(clippy::panic, clippy::print_stdout, reason = "a test fails by panicking, and prints its seed")]
 
 use tests_sim::{Bug, Settings, run};
 
-/// Seeds within which a bug must show.
+/// The number of seeds within which a bug must be detected.
 const SEEDS: u64 = 200;
 
-/// Looks for a bug in seeds that are good without it, until the invariant that is there for it finds it. What follows
-/// from a bug may break another one first.
+/// Runs seeds with a bug until the expected invariant detects it. In some seeds, the bug violates another invariant
+/// first.
 ///
 /// `first` is a seed that is known to show the bug. If a change to a core makes a test slow, record the seed that it prints.
-fn is_found_from(first: u64, bug: Bug, by: &str) {
+fn is_found_from(first: u64, bug: Bug, invariant: &str) {
     let mut others = Vec::new();
     for seed in first..first + SEEDS {
         match run(Settings { seed, bug: Some(bug), is_told: false }).violation {
-            Some(violation) if violation.invariant == by => return println!("{bug:?} is found at seed {seed}"),
+            Some(violation) if violation.invariant == invariant => return println!("{bug:?} is found at seed {seed}"),
             Some(violation) => others.push(format!("seed {seed}: {violation}")),
             None => {}
         }
     }
-    panic!("{by} does not find {bug:?} in {SEEDS} seeds from {first} on; others do: {others:#?}");
+    panic!("{invariant} did not detect {bug:?} in {SEEDS} seeds starting at {first}; other violations: {others:#?}");
 }
 
 #[test]
 fn older_health_counted() {
-    is_found_from(11, Bug::OlderHealthCounted, "older_health");
+    is_found_from(11, Bug::OlderHealthCounted, "stale_health");
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn ledger_after_apply() {
 
 #[test]
 fn applied_before_apply() {
-    is_found_from(0, Bug::AppliedBeforeApply, "truthful");
+    is_found_from(0, Bug::AppliedBeforeApply, "applied_reports");
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn foreign_adopted() {
 }
 
 #[test]
-fn marks_believed() {
+fn owner_labels_trusted() {
     is_found_from(11, Bug::MarksBelieved, "one_owner");
 }
 
@@ -129,12 +129,12 @@ fn session_ignored() {
 
 #[test]
 fn clock_too_fast() {
-    is_found_from(5, Bug::ClockTooFast, "pace");
+    is_found_from(5, Bug::ClockTooFast, "pacing");
 }
 
 #[test]
 fn slots_ignored() {
-    is_found_from(1, Bug::SlotsIgnored, "pace");
+    is_found_from(1, Bug::SlotsIgnored, "pacing");
 }
 
 #[test]
@@ -143,18 +143,18 @@ fn budget_ignored() {
 }
 
 #[test]
-fn windows_turned() {
+fn windows_inverted() {
     is_found_from(0, Bug::WindowsTurned, "windows");
 }
 
 #[test]
-fn retried_by_itself() {
-    is_found_from(51, Bug::RetriedByItself, "back");
+fn retried_automatically() {
+    is_found_from(51, Bug::RetriedByItself, "no_auto_retry");
 }
 
 #[test]
-fn untried_forgotten() {
-    is_found_from(63, Bug::UntriedForgotten, "tried");
+fn unproven_forgotten() {
+    is_found_from(63, Bug::UntriedForgotten, "unproven");
 }
 
 #[test]
@@ -163,27 +163,27 @@ fn waves_ignored() {
 }
 
 #[test]
-fn nobody_asked() {
+fn approval_skipped() {
     is_found_from(5, Bug::NobodyAsked, "waves");
 }
 
 #[test]
-fn blind_alone() {
+fn no_watch_without_hub() {
     is_found_from(0, Bug::BlindAlone, "hub_loss");
 }
 
 #[test]
-fn gap_untold() {
+fn render_gap_hidden() {
     is_found_from(17, Bug::GapUntold, "guard");
 }
 
 #[test]
-fn takers_forgotten() {
+fn transfers_forgotten() {
     is_found_from(47, Bug::TakersForgotten, "guard");
 }
 
 #[test]
 fn every_bug_has_its_test() {
-    // Counted by hand above: a bug that is added here needs a test of its own.
+    // Update this count after adding a test for the new bug.
     assert_eq!(Bug::ALL.len(), 32);
 }

@@ -1,4 +1,4 @@
-//! Many seeds, and one to replay.
+//! Runs the simulation for a range of seeds, or replays one seed with a trace.
 #![allow(clippy::panic, clippy::print_stdout, reason = "a test fails by panicking and says why")]
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,25 +11,25 @@ fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// Runs a seed again, told this time, and fails with its story.
+/// Runs a seed again with tracing, and panics with the trace.
 fn fail(seed: u64, bug: Option<Bug>) -> ! {
     let outcome = run(Settings { seed, bug, is_told: true });
-    let what = outcome.violation.map_or_else(|| "nothing".to_owned(), |one| one.to_string());
+    let violation = outcome.violation.map_or_else(|| "no violation".to_owned(), |one| one.to_string());
     panic!(
-        "{}\nseed {seed}: {what}\nreplay it with\n  \
+        "{}\nseed {seed}: {violation}\nreplay it with\n  \
          DROVER_SIM_SEED={seed} cargo test -p tests-sim --test sim replay -- --nocapture\n",
         outcome.story
     );
 }
 
-/// Every seed of a range keeps every invariant, and every kind of fault and event happened.
-/// `DROVER_SIM_SEEDS` says how many, `DROVER_SIM_FIRST` which is the first.
+/// No seed violates an invariant, and every kind of fault and event occurs. `DROVER_SIM_SEEDS` sets the number of seeds
+/// and `DROVER_SIM_FIRST` the first seed.
 #[test]
 fn many_seeds() {
     let first = number("DROVER_SIM_FIRST").unwrap_or(0);
     let count = number("DROVER_SIM_SEEDS").unwrap_or(tests_tools::quick_or_full(40, SEEDS));
     let next = AtomicU64::new(first);
-    // Each world is a thread's own; only seeds are shared out.
+    // Each thread runs its own worlds; only the seed counter is shared.
     let work = || {
         let (mut counts, mut failed) = (Counts::default(), Vec::new());
         loop {
@@ -49,11 +49,11 @@ fn many_seeds() {
         let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
         workers.into_iter().filter_map(|worker| worker.join().ok()).collect()
     });
-    assert_eq!(results.len(), threads, "a world fell apart");
+    assert_eq!(results.len(), threads, "a simulation thread panicked");
     let (mut counts, mut failed) = (Counts::default(), Vec::new());
-    for (of_one, failed_there) in results {
-        counts.add(&of_one);
-        failed.extend(failed_there);
+    for (thread_counts, thread_failures) in results {
+        counts.add(&thread_counts);
+        failed.extend(thread_failures);
     }
     for (seed, violation) in &failed {
         println!("seed {seed}: {violation}");
@@ -62,23 +62,23 @@ fn many_seeds() {
         fail(*seed, None);
     }
     println!("{counts}");
-    // A few seeds can't show everything.
+    // A small number of seeds does not cover every kind.
     if count >= SEEDS {
         assert_eq!(counts.missing(), Vec::<String>::new());
     }
 }
 
-/// One seed, with its story: `DROVER_SIM_SEED=7 cargo test -p tests-sim --test sim replay`.
-/// `DROVER_SIM_BUG` plants a bug by its name, `DROVER_SIM_LINES` says how much of the story is kept.
+/// Replays one seed with a trace: `DROVER_SIM_SEED=7 cargo test -p tests-sim --test sim replay`.
+/// `DROVER_SIM_BUG` plants a bug by name, and `DROVER_SIM_LINES` sets the number of trace lines kept.
 #[test]
 fn replay() {
     let seed = number("DROVER_SIM_SEED").unwrap_or(1);
     let planted = std::env::var("DROVER_SIM_BUG").ok();
     let bug = planted.and_then(|name| Bug::ALL.iter().copied().find(|bug| format!("{bug:?}") == name));
-    let told = run(Settings { seed, bug, is_told: true });
-    if told.violation.is_some() {
+    let first = run(Settings { seed, bug, is_told: true });
+    if first.violation.is_some() {
         fail(seed, bug);
     }
     let again = run(Settings { seed, bug, is_told: true });
-    assert_eq!(told.story, again.story, "the same seed tells the same story");
+    assert_eq!(first.story, again.story, "the same seed must produce the same trace");
 }

@@ -1,8 +1,7 @@
-//! What objects ask for by their annotations, and what their bundles leave alone: what is made once is never changed,
-//! hands are kept off what asks for that on the live object, and a field that is left alone keeps the value that
-//! somebody else gave it.
+//! Checks that spokes honor object annotations and ignore rules: create-only objects are never updated, objects with
+//! reconciliation disabled are never written, and ignored fields keep the values that other clients set.
 //!
-//! What is asked about deletions is looked at in `deletes`.
+//! Annotations about deletion are checked in `deletes`.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +14,12 @@ use super::{Context, Invariant, Seen, bundle_of, written};
 use crate::history;
 use crate::world::BY_HAND;
 
-/// Between the look at an object and the request that follows, somebody may annotate or change it. Milliseconds.
+/// Another client may annotate or edit an object this long before a write without the spoke noticing.
 const RACE_MILLIS: u64 = 5_000;
 
-/// Looks at every write.
 #[derive(Debug, Default)]
 pub struct Asked {
-    /// Objects whose data is to stay as it is, in the request that is being carried out.
+    /// By cluster: the object whose data the current request must not change.
     left_alone: BTreeMap<String, Identity>,
     looked: Looked,
 }
@@ -42,14 +40,14 @@ impl Asked {
             return Ok(());
         }
         if object::annotation(live, annotations::RECONCILE) == Some("disabled") {
-            return Err(format!("{cluster} asks for {op:?}, though hands are to be kept off {identity}"));
+            return Err(format!("{cluster} sent {op:?} although reconciliation of {identity} is disabled"));
         }
         let Op::Apply { manifest, manager, dry_run: false } = op else { return Ok(()) };
-        let is_going = live.pointer("/metadata/deletionTimestamp").is_some();
-        if object::annotation(manifest, annotations::APPLY) == Some("createOnly") && !is_going {
-            return Err(format!("{cluster} applies over {identity}, which is made once"));
+        let is_terminating = live.pointer("/metadata/deletionTimestamp").is_some();
+        if object::annotation(manifest, annotations::APPLY) == Some("createOnly") && !is_terminating {
+            return Err(format!("{cluster} updated the create-only object {identity}"));
         }
-        // Whatever it acts on, the bundle leaves its text alone.
+        // The field counts as ignored only if every root that the spoke may act on ignores it.
         let roots = context.ledger(cluster)?.current();
         let ignores = roots.iter().all(|root| {
             let settings = history::settings(context.bodies, root.entries.get(bundle_of(manager)));
@@ -68,7 +66,7 @@ fn is_by_hand(object: &Json) -> bool {
 
 impl Invariant for Asked {
     fn name(&self) -> &'static str {
-        "asked"
+        "object_policy"
     }
 
     fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
@@ -84,7 +82,7 @@ impl Invariant for Asked {
                 if after.object.as_deref().is_none_or(is_by_hand) {
                     return Ok(());
                 }
-                Err(format!("{cluster} changes the text of {identity}, which its bundle leaves alone"))
+                Err(format!("{cluster} changed /data/text of {identity}, which its bundle ignores"))
             }
             _ => Ok(()),
         }

@@ -1,5 +1,6 @@
-//! What ended badly in a cluster does not come back to it by itself, whichever commit brings it: somebody must say so. Where
-//! nobody is well on it, or was when it went on to something else, it reaches no newcomer either.
+//! Checks that a release that failed in a cluster is not assigned to it again, by any commit, without an operator
+//! request. A failed release that no cluster runs or last ran successfully is not assigned to newly joined clusters
+//! either.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,18 +11,18 @@ use proto_model::Digest;
 
 use super::{Context, Invariant, Seen, pace};
 
-/// Who steers the hub.
+/// The name of the simulated operator.
 pub(crate) const OPERATOR: &str = "ann";
 
-/// Remembers what failed, by bundle and cluster.
+/// Tracks failed releases by bundle and cluster.
 #[derive(Debug, Default)]
 pub struct Back {
     bad: BTreeMap<String, BTreeSet<(u32, Pair)>>,
-    /// Whether each cluster is well on what it has, or was when it went on, by bundle.
+    /// By bundle, cluster and variant: whether the cluster was settled when it was last seen on that variant.
     last: BTreeMap<String, BTreeMap<(u32, Digest), bool>>,
 }
 
-/// Bundles of which a person said that what failed may be tried again.
+/// Bundles that the operator retries or rolls back in this entry.
 fn meant(entry: &Entry) -> impl Iterator<Item = &String> {
     entry.commands.iter().filter_map(|command| match command {
         Command::Operator(act) if act.who == OPERATOR => match &act.deed {
@@ -32,7 +33,7 @@ fn meant(entry: &Entry) -> impl Iterator<Item = &String> {
     })
 }
 
-/// The rollout of a bundle once the steps of an entry are taken.
+/// A bundle's rollout after the steps of an entry.
 fn stepped(name: &str, bundle: &Bundle, entry: &Entry, clock_millis: u64) -> Option<Rollout> {
     let mut rollout = bundle.rollout.as_deref()?.clone();
     for command in &entry.commands {
@@ -46,13 +47,13 @@ fn stepped(name: &str, bundle: &Bundle, entry: &Entry, clock_millis: u64) -> Opt
 }
 
 impl Back {
-    /// Notes how clusters are on what they have.
+    /// Records whether each cluster is settled on its assigned variant.
     fn note_last(&mut self, entry: &Entry, after: &Fleet) {
         if !entry.commands.iter().any(|command| matches!(command, Command::Observe(_))) {
             return;
         }
         for (name, bundle) in &after.bundles {
-            // Who took the name of another one has not said a word yet of what that one had.
+            // A replaced cluster has not yet reported on its predecessor's assignments.
             let clusters = bundle.assigned.keys().copied().filter(|one| !bundle.unseen.contains_key(one));
             let last =
                 clusters.filter_map(|one| Some(((one, after.assigned(bundle, one)?.variant), bundle.is_settled(one))));
@@ -60,17 +61,17 @@ impl Back {
         }
     }
 
-    /// Notes what failed in rollouts that another one took the place of.
+    /// Records the failures of rollouts that this entry replaces.
     fn note(&mut self, entry: &Entry, before: &Fleet, after: &Fleet) {
-        for (name, was) in &before.bundles {
-            let Some(is) = after.bundles.get(name) else { continue };
+        for (name, previous) in &before.bundles {
+            let Some(current) = after.bundles.get(name) else { continue };
             let number = |bundle: &Bundle| bundle.rollout.as_ref().map(|rollout| rollout.number);
-            if number(was) == number(is) {
+            if number(previous) == number(current) {
                 continue;
             }
-            let Some(rollout) = stepped(name, was, entry, after.clock_millis) else { continue };
+            let Some(rollout) = stepped(name, previous, entry, after.clock_millis) else { continue };
             if matches!(rollout.state, State::Failed(_)) {
-                let had = |cluster: u32| Some((cluster, before.pair_of(was.assigned.get(&cluster).copied())?));
+                let had = |cluster: u32| Some((cluster, before.pair_of(previous.assigned.get(&cluster).copied())?));
                 self.bad.entry(name.clone()).or_default().extend(rollout.failed.0.iter().filter_map(had));
             }
         }
@@ -79,27 +80,32 @@ impl Back {
     fn check(&self, entry: &Entry, before: &Fleet, after: &Fleet) -> Result<(), String> {
         for command in &entry.commands {
             let Command::Move(moves) = command else { continue };
-            let (Some(bad), Some(was)) = (self.bad.get(&moves.bundle), before.bundles.get(&moves.bundle)) else {
+            let (Some(bad), Some(previous)) = (self.bad.get(&moves.bundle), before.bundles.get(&moves.bundle)) else {
                 continue;
             };
             for (pair, clusters) in &moves.joins {
                 let mut last = self.last.get(&moves.bundle).into_iter().flatten();
-                let is_well = last.any(|((_, variant), is_well)| *is_well && *variant == pair.variant);
-                if !is_well && bad.iter().any(|(_, one)| one.variant == pair.variant) {
+                let is_healthy = last.any(|((_, variant), is_healthy)| *is_healthy && *variant == pair.variant);
+                if !is_healthy && bad.iter().any(|(_, one)| one.variant == pair.variant) {
                     return Err(format!(
-                        "what failed of {} reaches {clusters:?}, and nobody is or was well on it",
+                        "a failed release of {} was assigned to the new clusters {clusters:?}, but no \
+                             cluster has run it successfully",
                         moves.bundle
                     ));
                 }
             }
-            let given =
-                moves.clusters.0.iter().filter_map(|one| Some((one, before.pair_of(was.goal.get(&one).copied())?)));
+            let given = moves
+                .clusters
+                .0
+                .iter()
+                .filter_map(|one| Some((one, before.pair_of(previous.goal.get(&one).copied())?)));
             let again = given.filter(|one| bad.contains(one)).map(|(cluster, _)| cluster).next();
-            if let Some(cluster) = again.filter(|_| was.rollout.is_some() && was.pinned.is_none()) {
+            if let Some(cluster) = again.filter(|_| previous.rollout.is_some() && previous.pinned.is_none()) {
                 let number =
                     after.bundles.get(&moves.bundle).and_then(|one| one.rollout.as_ref()).map(|one| one.number);
                 return Err(format!(
-                    "what failed of {} in cluster {cluster} comes back to it by itself, with rollout {number:?}",
+                    "a failed release of {} was assigned to cluster {cluster} again by rollout {number:?}, \
+                         without an operator request",
                     moves.bundle
                 ));
             }
@@ -110,7 +116,7 @@ impl Back {
 
 impl Invariant for Back {
     fn name(&self) -> &'static str {
-        "back"
+        "no_auto_retry"
     }
 
     fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {
@@ -120,11 +126,11 @@ impl Invariant for Back {
                 self.note_last(entry, after);
                 self.note(entry, before, after);
                 meant(entry).for_each(|bundle| drop(self.bad.remove(bundle)));
-                // Without a policy there is no rollout that could end badly.
+                // A bundle without a policy has no rollout that could fail.
                 let has_policy = |name: &String| after.bundles.get(name).is_some_and(|one| one.rollout.is_some());
                 self.bad.retain(|name, _| has_policy(name));
             }
-            // It may come back with a state from before that.
+            // The backup may predate the failure.
             Seen::Recovered => self.bad.clear(),
             _ => {}
         }

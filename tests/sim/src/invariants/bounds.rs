@@ -1,5 +1,5 @@
-//! Rules 16 and 17: entries, lists, reports and requests stay within their limits, no object is read without end, and a
-//! stream has one delta under way at most, however much changes while its spoke is slow.
+//! Rules 16 and 17: entries, lists, reports and requests stay within their limits, no object is read in an endless
+//! loop, and a stream has at most one delta in flight, however slow its spoke is.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,17 +10,16 @@ use spoke_core::port::Op;
 
 use super::{Context, Invariant, Seen};
 
-/// For how long readings of one object are counted together, in milliseconds.
+/// The period over which reads of one object are counted.
 const SPAN_MILLIS: u64 = 10_000;
-/// Readings of one object within that span: more than any trouble gives a reason for.
+/// More reads of one object per period than any injected fault can explain.
 const READS_MAX: u64 = 150;
 
-/// Counts what is under way.
 #[derive(Debug, Default)]
 pub struct Bounds {
     under_way: BTreeSet<u64>,
     requests: BTreeMap<String, u64>,
-    /// By cluster and object: since when it is counted, and how often it was read.
+    /// By cluster and object: the start of the period, and the number of reads in it.
     reads: BTreeMap<String, BTreeMap<Identity, (u64, u64)>>,
 }
 
@@ -39,7 +38,7 @@ impl Bounds {
         }
         *count += 1;
         if *count > READS_MAX {
-            return Err(format!("{cluster} reads {identity} without end"));
+            return Err(format!("{cluster} reads {identity} in an endless loop"));
         }
         Ok(())
     }
@@ -49,7 +48,7 @@ impl Bounds {
             ToHub::Report(report) => {
                 let longest = report.problems.iter().map(|problem| problem.message.len()).max();
                 if longest.unwrap_or_default() > limits::PROBLEM_BYTES_MAX {
-                    return Err(format!("{cluster} says a problem of {longest:?} bytes"));
+                    return Err(format!("{cluster} reported an oversized problem message of {longest:?} bytes"));
                 }
                 ("problems", report.problems.len(), limits::PROBLEMS_PER_REPORT_MAX)
             }
@@ -60,7 +59,7 @@ impl Bounds {
             ToHub::Nack { message, .. } => ("bytes of a nack", message.len(), limits::PROBLEM_BYTES_MAX),
             _ => return Ok(()),
         };
-        if size > max { Err(format!("{cluster} says {size} {what}, more than {max}")) } else { Ok(()) }
+        if size > max { Err(format!("{cluster} sent {size} {what}; the limit is {max}")) } else { Ok(()) }
     }
 }
 
@@ -74,18 +73,18 @@ impl Invariant for Bounds {
             Seen::Applied { entry, .. } => {
                 let bytes = entry.encode().len();
                 if bytes > limits::ENTRY_BYTES_MAX {
-                    return Err(format!("an entry of {bytes} bytes"));
+                    return Err(format!("a log entry of {bytes} bytes exceeds the size limit"));
                 }
                 for command in &entry.commands {
                     if let Command::Observe(all) = command
                         && all.items.len() > limits::OBSERVATIONS_PER_ENTRY_MAX
                     {
-                        return Err(format!("an entry of {} observations", all.items.len()));
+                        return Err(format!("a log entry with {} observations exceeds the limit", all.items.len()));
                     }
                 }
             }
             Seen::Told { cluster, stream, message: ToSpoke::Delta(_) } if !self.under_way.insert(*stream) => {
-                return Err(format!("two deltas are under way to {cluster} on one stream"));
+                return Err(format!("two deltas are in flight to {cluster} on one stream"));
             }
             Seen::Answered { stream } | Seen::Ended { stream } => {
                 self.under_way.remove(stream);
@@ -99,10 +98,10 @@ impl Invariant for Bounds {
                 let count = self.requests.entry((*cluster).to_owned()).or_default();
                 *count += 1;
                 if *count > (limits::API_REQUESTS_MAX + limits::API_REQUESTS_SPARE) as u64 {
-                    return Err(format!("{count} requests of {cluster} are under way"));
+                    return Err(format!("{cluster} has {count} API requests in flight, more than the limit"));
                 }
             }
-            // A spoke that begins anew knows nothing of what was under way.
+            // A restarted spoke does not know about its earlier requests.
             Seen::Lease { cluster, is_held: false } => {
                 self.requests.remove(*cluster);
             }
@@ -125,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_object_that_is_read_without_end_is_seen() {
+    fn detects_endless_reads_of_one_object() {
         let one = Identity { kind: GroupKind::of("v1", "ConfigMap"), namespace: "n".into(), name: "a".into() };
         let mut bounds = Bounds::default();
         for at in 0..10 * READS_MAX {
@@ -133,6 +132,6 @@ mod tests {
         }
         let mut bounds = Bounds::default();
         let all: Result<(), String> = (0..=READS_MAX).try_for_each(|at| bounds.read("c", &one, at));
-        assert!(all.unwrap_err().contains("without end"));
+        assert!(all.unwrap_err().contains("endless loop"));
     }
 }

@@ -1,4 +1,4 @@
-//! Once more clusters of a wave failed than its budget allows, nobody else is given what they failed on.
+//! Checks that a rollout assigns its release to no more clusters once a wave has exceeded its failure budget.
 
 use hub_core::planner::places;
 use hub_core::source::catalog::spec::OnFailure;
@@ -8,7 +8,6 @@ use hub_core::state::rollout::State;
 
 use super::{Context, Invariant, Seen, pace};
 
-/// Looks at every move.
 #[derive(Debug, Default)]
 pub struct Budget;
 
@@ -25,7 +24,9 @@ fn moved(moves: &BundleMoves, before: &Fleet, after: &Fleet) -> Result<(), Strin
     for (place, members) in places(before, bundle, &rollout.policy) {
         let (spent, budget) = (members.intersection_len(&failed), rollout.policy.failure_budget.of(members.len()));
         if spent > budget {
-            return Err(format!("{spent} clusters of {place:?} failed on {name}, {budget} may, and it goes on"));
+            return Err(format!(
+                "the rollout of {name} continued after {spent} clusters of {place:?} failed; the budget is {budget}"
+            ));
         }
     }
     Ok(())

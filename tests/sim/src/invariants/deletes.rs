@@ -1,11 +1,12 @@
-//! Rule 12: an object is deleted only if it is in the inventory of the bundle that its mark names,
-//! with the uid on record; if no complete variant of that bundle names it, or the bundle is to be
-//! removed; and if the permit of the assignment lets it go. What can't be changed may be deleted to
-//! be made anew, where it may be. What asks to be kept, what hands are to be kept off and what its bundle
-//! leaves behind never goes, and what asks for somebody's word only with it. What only bears our marks, and was never
-//! applied by us, is not ours.
+//! Rule 12: a spoke deletes an object only if all of these hold:
 //!
-//! All of it is worked out from durable records and from the hub's bodies.
+//! - It is in the inventory of the bundle named by its owner label, with the recorded uid.
+//! - Drover applied or adopted it. An owner label alone is not enough.
+//! - The bundle's variant no longer declares it, or the bundle is being removed, or it must be recreated.
+//! - The assignment's permit allows the deletion, and confirms it if the object requires confirmation.
+//! - It is not annotated to be kept, its reconciliation is not disabled, and its bundle does not orphan it.
+//!
+//! The check uses only durable ledger records and the hub's bodies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +18,10 @@ use spoke_core::port::Op;
 use super::{Context, Invariant, Seen, owners};
 use crate::history::{self, History, Root};
 
-/// Counts what goes under each entry of each ledger.
+/// Counts the deletions made under each ledger entry.
 #[derive(Debug, Default)]
 pub struct Deletes {
-    /// By cluster, bundle and place of the entry in the history of the ledger: uids that went.
+    /// The uids of deleted objects, by cluster, bundle and the entry's index in the ledger history.
     gone: BTreeMap<(String, String, usize), BTreeSet<String>>,
 }
 
@@ -28,47 +29,47 @@ impl Deletes {
     fn check(&mut self, cluster: &str, identity: &Identity, live: &Json, context: &Context<'_>) -> Result<(), String> {
         let uid = live.pointer("/metadata/uid").and_then(Json::as_str).unwrap_or_default();
         let ledger = context.ledger(cluster)?;
-        let marked = owners(live);
+        let labelled_owners = owners(live);
         let in_inventory = |bundle: &&String| {
             let tracked = ledger.inventories.get(*bundle).and_then(|all| all.objects.get(identity));
             tracked.is_some_and(|one| one.uid.as_deref().is_none_or(|known| known == uid))
         };
-        // An object of a shared kind bears the marks of all its claimants, and of those that left.
+        // An object of a shared kind has owner labels of all current and former owners.
         let holders: Vec<&String> = if identity.kind.is_shared() {
             ledger.inventories.keys().filter(in_inventory).collect()
         } else {
-            marked.iter().filter(in_inventory).collect()
+            labelled_owners.iter().filter(in_inventory).collect()
         };
-        if marked.is_empty() {
-            return Err("it bears no mark of ours".into());
+        if labelled_owners.is_empty() {
+            return Err("it has no Drover owner label".into());
         }
         if holders.is_empty() {
-            return Err(format!("no inventory of its owners {marked:?} has it with uid {uid}"));
+            return Err(format!("it is not in the inventory of any of its owners {labelled_owners:?} with uid {uid}"));
         }
-        let asks = |name: &str, word: &str| object::annotation(live, name) == Some(word);
-        if asks(annotations::PRUNE, "keep") || asks(annotations::RECONCILE, "disabled") {
-            return Err("it asks to be left".into());
+        let has_annotation = |name: &str, value: &str| object::annotation(live, name) == Some(value);
+        if has_annotation(annotations::PRUNE, "keep") || has_annotation(annotations::RECONCILE, "disabled") {
+            return Err("it is annotated to be kept or not reconciled".into());
         }
         let is_taken_over = |bundle: &&String| {
             let tracked = ledger.inventories.get(*bundle).and_then(|all| all.objects.get(identity));
             tracked.is_some_and(|one| one.former.is_some())
         };
         if !managers(live).any(|one| one.starts_with("drover/")) && !holders.iter().any(is_taken_over) {
-            return Err("no bundle ever applied it: it only bears a mark".into());
+            return Err("it has an owner label, but no bundle ever applied it".into());
         }
         if let Some(heir) = heir(identity, &holders, ledger, context) {
-            return Err(format!("{heir} wants it: it is handed over"));
+            return Err(format!("it should be transferred to {heir}, which declares it"));
         }
-        let mut why = Vec::new();
+        let mut reasons = Vec::new();
         for bundle in holders {
             for root in ledger.current() {
                 match self.allows(cluster, bundle, (identity, live), root, context) {
                     Ok(()) => return Ok(()),
-                    Err(reason) => why.push(reason),
+                    Err(reason) => reasons.push(reason),
                 }
             }
         }
-        Err(why.join("; "))
+        Err(reasons.join("; "))
     }
 
     fn allows(
@@ -85,29 +86,29 @@ impl Deletes {
         };
         let permit: &Permit = match entry {
             Entry::Run(run) => {
-                let wanted =
-                    history::expected(context.bodies, Some(entry)).ok_or_else(|| format!("{bundle} can't be bound"))?;
+                let wanted = history::expected(context.bodies, Some(entry))
+                    .ok_or_else(|| format!("the variables of {bundle} cannot be bound"))?;
                 if let Some(one) = wanted.get(identity) {
-                    // Only what can't be changed is made anew.
-                    return if one.is_made_anew { Ok(()) } else { Err(format!("{bundle} names it")) };
+                    // A declared object may be deleted only to recreate it.
+                    return if one.is_made_anew { Ok(()) } else { Err(format!("{bundle} still declares it")) };
                 }
                 &run.permit
             }
-            Entry::Remove(permit) if permit.orphan => return Err(format!("what {bundle} has is to stay")),
+            Entry::Remove(permit) if permit.orphan => return Err(format!("the objects of {bundle} must be orphaned")),
             Entry::Remove(permit) => permit,
         };
         if object::annotation(live, annotations::PRUNE) == Some("confirm") && !permit.confirmed {
-            return Err(format!("it asks for somebody's word, and the permit of {bundle} has none"));
+            return Err(format!("it requires confirmation, and the permit of {bundle} is not confirmed"));
         }
         if is_protected(&identity.kind) && !permit.protected.contains(&identity.kind) {
-            return Err(format!("the permit of {bundle} does not name its protected kind"));
+            return Err(format!("its kind is protected, and the permit of {bundle} does not list it"));
         }
         let since = context.ledger(cluster)?.since(bundle, root);
-        let place = (cluster.to_owned(), bundle.to_owned(), since);
-        let gone = self.gone.entry(place).or_default();
+        let key = (cluster.to_owned(), bundle.to_owned(), since);
+        let gone = self.gone.entry(key).or_default();
         gone.insert(uid.to_owned());
         if gone.len() as u64 > permit.deletions {
-            return Err(format!("the permit of {bundle} lets {} objects go", permit.deletions));
+            return Err(format!("the permit of {bundle} allows only {} deletions", permit.deletions));
         }
         Ok(())
     }
@@ -119,7 +120,7 @@ fn managers(live: &Json) -> impl Iterator<Item = &str> {
     entries.into_iter().flatten().filter_map(|entry| entry.get("manager")?.as_str())
 }
 
-/// Another bundle that wants an object, whichever of the current ledgers the spoke acts on.
+/// Another bundle that declares the object in every root that the spoke may be acting on.
 fn heir(identity: &Identity, holders: &[&String], ledger: &History, context: &Context<'_>) -> Option<String> {
     if identity.kind.is_shared() {
         return None;
@@ -128,7 +129,7 @@ fn heir(identity: &Identity, holders: &[&String], ledger: &History, context: &Co
         let mut wanting = root.entries.iter().filter(|(_, entry)| {
             history::expected(context.bodies, Some(entry)).is_some_and(|all| all.contains_key(identity))
         });
-        // What its owner wants, too, and makes anew is not handed over.
+        // An object that its current owner still declares is being recreated, not transferred.
         let others = wanting.clone().find(|(bundle, _)| !holders.contains(bundle));
         others.filter(|_| !wanting.any(|(bundle, _)| holders.contains(&bundle))).map(|(bundle, _)| bundle.clone())
     };
@@ -152,12 +153,13 @@ impl Invariant for Deletes {
             return Ok(());
         };
         let live_uid = live.pointer("/metadata/uid").and_then(Json::as_str);
-        let is_going = live.pointer("/metadata/deletionTimestamp").is_some();
+        let is_terminating = live.pointer("/metadata/deletionTimestamp").is_some();
         let live_version = live.pointer("/metadata/resourceVersion").and_then(Json::as_str);
-        // What is another, or changed, is not deleted, and what is going goes already.
-        if live_uid != Some(uid) || live_version != Some(resource_version) || is_going {
+        // The request has no effect if a precondition fails or the object is already terminating.
+        if live_uid != Some(uid) || live_version != Some(resource_version) || is_terminating {
             return Ok(());
         }
-        self.check(cluster, identity, live, context).map_err(|why| format!("{cluster} deletes {identity}: {why}"))
+        self.check(cluster, identity, live, context)
+            .map_err(|reasons| format!("{cluster} deleted {identity}, but {reasons}"))
     }
 }

@@ -1,8 +1,8 @@
-//! Rule 13: what assignments take away, whatever the cause, and no other bundle is assigned there, stays within the guard that was in
-//! force before (the hub's own always applies), or an operator let exactly that go.
+//! Rule 13: unless an operator approved exactly that change, deletions caused by new assignments stay within the guard
+//! that was previously in force and within the hub's own guard. Objects transferred to another bundle do not count.
 //!
-//! The guard in force is worked out here from the heads that were published: a new one counts once
-//! every cluster is at the goal that came with it.
+//! The guard in force is derived here from the published heads: a new guard applies once every cluster has reached the
+//! goal that was published with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,61 +16,60 @@ use proto_model::{Identity, limits};
 use super::{Context, Invariant, Seen};
 use crate::bodies::{Bodies, Wanted};
 
-/// Remembers guards, approvals and what went lately.
+/// Tracks guards, approvals and recent deletions.
 #[derive(Debug, Default)]
 pub struct GuardHolds {
     now: Memory,
-    /// What was to be remembered when somebody took a backup: a hub that comes back from it remembers no more.
+    /// The state at the last backup. A restored hub knows only this much.
     backup: Memory,
-    /// Whatever somebody approved: asked for again at a hub that came back, it is as good as before.
+    /// Every approval ever given. An approval that is repeated after a restore is still valid.
     given: BTreeSet<Approval>,
 }
 
-/// A bundle, a cluster, and what it may go to.
+/// A bundle, a cluster and the approved goal.
 type Approval = (String, u32, Option<Pair>);
 
 #[derive(Clone, Debug, Default)]
 struct Memory {
     heads: BTreeMap<String, BTreeMap<String, Guard>>,
-    /// All that heads said of a bundle: while a rollout goes on, it is not the last one that comes.
+    /// Every guard published for a bundle. During a rollout, the goal's guard may not be the latest.
     written: BTreeMap<String, Vec<Guard>>,
     in_force: BTreeMap<String, Guard>,
     approved: BTreeSet<Approval>,
-    /// By bundle and cluster: the hour, and how many objects went without an operator's word.
+    /// By bundle and cluster: the hour and number of unapproved deletions.
     gone: BTreeMap<(String, u32), Vec<(u64, u64)>>,
-    /// By commit: the bundle that the hub could not render, and what it names.
+    /// By commit: the bundle that failed to render, and its intended goal.
     unrendered: BTreeMap<String, (String, publish::Wanted)>,
-    /// By bundle and cluster: what it has that came from another bundle.
+    /// By bundle and cluster: objects transferred from another bundle.
     taken: BTreeMap<(String, u32), BTreeSet<Identity>>,
 }
 
-/// One change of what a cluster is assigned of a bundle.
+/// A change to one cluster's assignment of a bundle.
 struct Change<'a> {
     bundle: &'a str,
     cluster: u32,
     goal: Option<Pair>,
     before: BTreeSet<Identity>,
-    /// What is assigned of it there, what of `before` other bundles are assigned there (it goes over to them), and
-    /// what of it stays, as it or its bundle asks.
+    /// The newly assigned objects, plus those in `before` that are transferred, kept or orphaned.
     after: BTreeSet<Identity>,
-    /// What of `before` asks for somebody's word before it goes.
+    /// Objects in `before` whose deletion requires confirmation.
     confirmed: BTreeSet<Identity>,
-    /// What goes over, and to which bundle.
+    /// Transferred objects, each with its new bundle.
     handed: Vec<(String, Identity)>,
 }
 
 impl Memory {
     fn applied(&mut self, entry: &Entry, before: &Fleet, after: &Fleet, bodies: &Bodies) -> Result<(), String> {
         let hour = after.at_unix_millis / 3_600_000;
-        let mut is_news = false;
+        let mut has_new_deletions = false;
         for change in changes(before, after, &recounted(entry), bodies) {
             goes_over_instead(&change, before, bodies)?;
             self.is_not_on_its_way(&change, before, bodies)?;
-            is_news |= self.judge(&change, hour)?;
+            has_new_deletions |= self.judge(&change, hour)?;
             self.follow_objects(change, bodies);
         }
-        // What went before may have been allowed when the fleet was larger.
-        if is_news {
+        // Check only after a new deletion: earlier ones may have been allowed when the fleet was larger.
+        if has_new_deletions {
             self.judge_all(before, hour, bodies)?;
         }
         for command in &entry.commands {
@@ -84,40 +83,39 @@ impl Memory {
         }
         self.in_force.retain(|name, _| after.bundles.contains_key(name));
         self.written.retain(|name, _| after.bundles.contains_key(name));
-        // It took an operator's word to make a bundle or a cluster go, and what it lost before goes out of
-        // mind with it.
+        // Removing a bundle or a cluster required approval, so its earlier deletions no longer count.
         self.gone.retain(|(name, cluster), _| after.bundles.contains_key(name) && after.by_number(*cluster).is_some());
         for (name, bundle) in &after.bundles {
             let Some(written) = self.written.get(name).filter(|_| bundle.is_at_goal()) else { continue };
             if !written.contains(&bundle.goal_guard) {
-                return Err(format!("{name} is at a goal with a guard that nobody wrote: {:?}", bundle.goal_guard));
+                return Err(format!("{name} reached a goal whose guard was never published: {:?}", bundle.goal_guard));
             }
             self.in_force.insert(name.clone(), bundle.goal_guard.clone());
         }
         Ok(())
     }
 
-    /// Rule 11 where the hub can't simply wait: only somebody's word deletes what the head names of any bundle, rendered or not.
-    /// A way back may delete what its bundle brought itself.
+    /// Rule 11 where the hub cannot wait: an object that any bundle declares at the head, rendered or not, is deleted
+    /// only with approval. A rollback may delete objects that its own bundle created.
     fn is_not_on_its_way(&self, change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -> Result<(), String> {
         let Change { bundle: name, cluster, goal, .. } = *change;
         if self.approved.contains(&(name.to_owned(), cluster, goal)) {
             return Ok(());
         }
         let known =
-            fleet.bundles.iter().map(|(whose, one)| (whose, fleet.pair_of(one.wanted().0.get(&cluster).copied())));
+            fleet.bundles.iter().map(|(owner, one)| (owner, fleet.pair_of(one.wanted().0.get(&cluster).copied())));
         let heads = fleet.sources.values().filter_map(|source| self.unrendered.get(&source.head.as_ref()?.commit));
         let there = |one: &publish::Wanted| Some(one.goal.iter().find(|(_, on)| on.contains(cluster))?.0);
-        let wanted: Vec<_> = known.chain(heads.map(|(whose, one)| (whose, there(one)))).collect();
+        let wanted: Vec<_> = known.chain(heads.map(|(owner, one)| (owner, there(one)))).collect();
         let taken = self.taken.get(&(name.to_owned(), cluster));
         for one in change.before.difference(&change.after) {
-            let names_it = |pair: Pair| bodies.of_pair(&pair).is_some_and(|all| all.contains_key(one));
+            let declares = |pair: Pair| bodies.of_pair(&pair).is_some_and(|all| all.contains_key(one));
             let by: Vec<&str> =
-                wanted.iter().filter(|(_, pair)| pair.is_some_and(names_it)).map(|(by, _)| by.as_str()).collect();
+                wanted.iter().filter(|(_, pair)| pair.is_some_and(declares)).map(|(by, _)| by.as_str()).collect();
             let is_own = goes_back(fleet, name) && by.contains(&name) && taken.is_none_or(|taken| !taken.contains(one));
             if !by.is_empty() && !is_own {
                 return Err(format!(
-                    "{one} of {name} is deleted in cluster {cluster} without a word, and {by:?} name it"
+                    "{one} of {name} is deleted in cluster {cluster} without approval, although {by:?} declare it"
                 ));
             }
         }
@@ -129,34 +127,34 @@ impl Memory {
             let named = change.goal.and_then(|pair| bodies.of_pair(&pair));
             taken.retain(|one| named.as_ref().is_some_and(|named| named.contains_key(one)));
         }
-        for (taker, one) in change.handed {
-            self.taken.entry((taker, change.cluster)).or_default().insert(one);
+        for (new_owner, one) in change.handed {
+            self.taken.entry((new_owner, change.cluster)).or_default().insert(one);
         }
     }
 
-    /// Whether anything goes without an operator's word.
+    /// Checks a change against the guard, and returns whether it deletes anything without approval.
     fn judge(&mut self, change: &Change<'_>, hour: u64) -> Result<bool, String> {
         let lost: Vec<&Identity> = change.before.difference(&change.after).collect();
         if lost.is_empty() || self.approved.remove(&(change.bundle.to_owned(), change.cluster, change.goal)) {
             return Ok(false);
         }
-        let what = format!(
-            "{} of {} objects of {} in cluster {} go without an operator's word",
+        let summary = format!(
+            "{} of {} objects of {} in cluster {} are deleted without approval",
             lost.len(),
             change.before.len(),
             change.bundle,
             change.cluster
         );
         if let Some(one) = lost.iter().find(|one| change.confirmed.contains(one)) {
-            return Err(format!("{what}, and {one} asks for it"));
+            return Err(format!("{summary}, but {one} requires confirmation"));
         }
         let hub = Guard::default();
         let own = self.in_force.get(change.bundle).unwrap_or(&hub);
         if let Some(one) = lost.iter().find(|one| own.protects(&one.kind) || hub.protects(&one.kind)) {
-            return Err(format!("{what}, the protected {one} among them"));
+            return Err(format!("{summary}, including the protected object {one}"));
         }
         if change.after.is_empty() {
-            return Err(format!("{what}, and leave it empty"));
+            return Err(format!("{summary}, leaving the bundle empty"));
         }
         let total = change.before.len() as u64;
         let allowed = own.deletions_allowed(total).min(hub.deletions_allowed(total));
@@ -164,7 +162,7 @@ impl Memory {
         gone.push((hour, lost.len() as u64));
         let lately = lately(gone, hour);
         if lately > allowed {
-            return Err(format!("{what}: {lately} within a day, and {allowed} are allowed"));
+            return Err(format!("{summary}: {lately} deletions within a day, but the guard allows {allowed}"));
         }
         Ok(true)
     }
@@ -184,23 +182,27 @@ impl Memory {
         let floor = limits::GUARD_FLOOR_OBJECTS * clusters.len() as u64;
         let allowed = Guard::default().deletions_allowed(total).max(floor);
         if gone > allowed.max(limits::GUARD_FLOOR_OBJECTS * before.clusters.len() as u64) {
-            return Err(format!("{gone} objects of the fleet went within a day, and {allowed} may"));
+            return Err(format!(
+                "{gone} objects were deleted across the fleet within a day, but the guard allows {allowed}"
+            ));
         }
         Ok(())
     }
 }
 
-/// Rule 11: what Git wants of another bundle in the cluster is not deleted, whoever agrees, also where that one has to end an
-/// older rollout first. A way back waits for nothing newer.
+/// Rule 11: an object that Git declares in another bundle for the same cluster is never deleted, even with approval and
+/// even if that bundle must finish an older rollout first. A rollback does not wait for newer goals.
 fn goes_over_instead(change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -> Result<(), String> {
     let Change { bundle: name, cluster, .. } = *change;
-    let is_back = goes_back(fleet, name);
+    let is_rollback = goes_back(fleet, name);
     for (other, bundle) in fleet.bundles.iter().filter(|(other, _)| *other != name) {
-        let goal = if is_back { &bundle.goal } else { bundle.wanted().0 };
+        let goal = if is_rollback { &bundle.goal } else { bundle.wanted().0 };
         let wanted = fleet.pair_of(goal.get(&cluster).copied()).and_then(|pair| bodies.of_pair(&pair));
         let mut lost = change.before.difference(&change.after);
         if let Some(one) = wanted.and_then(|wanted| lost.find(|one| wanted.contains_key(*one))) {
-            return Err(format!("{one} of {name} is deleted in cluster {cluster}, and Git wants it of {other}"));
+            return Err(format!(
+                "{one} of {name} is deleted in cluster {cluster}, although Git declares it in {other}"
+            ));
         }
     }
     Ok(())
@@ -215,7 +217,7 @@ fn lately(list: &[(u64, u64)], hour: u64) -> u64 {
     list.iter().filter(|(at, _)| *at > first).map(|(_, count)| count).sum()
 }
 
-/// Bundles of which deletions were approved.
+/// Bundles whose deletions this entry approves.
 fn approved(entry: &Entry) -> impl Iterator<Item = &str> {
     entry.commands.iter().filter_map(|one| match one {
         Command::Operator(Act { deed: Deed::ApproveDeletions { bundle, .. }, .. }) => Some(&**bundle),
@@ -223,13 +225,13 @@ fn approved(entry: &Entry) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Clusters that said what they hold: it is no decision of the hub.
+/// Clusters that report their assignments in this entry. The resulting changes are not decisions of the hub.
 pub(super) fn recounted(entry: &Entry) -> BTreeSet<&str> {
-    let told = entry.commands.iter().filter_map(|one| match one {
-        Command::Recount(told) => Some(&*told.cluster),
+    let recounts = entry.commands.iter().filter_map(|one| match one {
+        Command::Recount(recounts) => Some(&*recounts.cluster),
         _ => None,
     });
-    told.collect()
+    recounts.collect()
 }
 
 fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bodies: &Bodies) -> Vec<Change<'a>> {
@@ -240,7 +242,7 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
     let mut out = Vec::new();
     for (name, bundle) in &before.bundles {
         for cluster in bundle.assigned.keys() {
-            // What runs in a cluster that leaves the fleet stays there, unless its removal is meant.
+            // A cluster that leaves the fleet keeps its objects, unless the operator asked to delete them.
             let leaves = |known: &Cluster| known.leaving.as_ref().is_some_and(|one| !one.deletes_objects);
             if after.by_number(*cluster).is_none_or(|(name, known)| leaves(known) || recounted.contains(name)) {
                 continue;
@@ -251,10 +253,10 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
                 let (before, mut now) = (identities(was), identities(is));
                 let (kept, confirmed) = careful(bodies, was, is.is_none());
                 let mut handed = Vec::new();
-                for (taker, other) in after.bundles.iter().filter(|(other, _)| *other != name) {
+                for (new_owner, other) in after.bundles.iter().filter(|(other, _)| *other != name) {
                     let there = identities(after.assigned(other, *cluster));
                     let over = before.intersection(&there).filter(|one| !now.contains(one));
-                    handed.extend(over.map(|one| (taker.clone(), one.clone())));
+                    handed.extend(over.map(|one| (new_owner.clone(), one.clone())));
                     now.extend(before.intersection(&there).cloned());
                 }
                 now.extend(kept);
@@ -265,15 +267,15 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
     out
 }
 
-/// What of a pair stays when it is assigned no more, and what asks for somebody's word.
-fn careful(bodies: &Bodies, pair: Option<Pair>, goes: bool) -> (BTreeSet<Identity>, BTreeSet<Identity>) {
+/// The objects of a pair that are kept when no longer assigned, and those whose deletion requires confirmation.
+fn careful(bodies: &Bodies, pair: Option<Pair>, is_removed: bool) -> (BTreeSet<Identity>, BTreeSet<Identity>) {
     let settings = pair.and_then(|pair| bodies.settings(&pair.variant));
-    let is_orphaned = goes && settings.is_some_and(|settings| settings.on_removal == OnRemoval::Orphan);
+    let is_orphaned = is_removed && settings.is_some_and(|settings| settings.on_removal == OnRemoval::Orphan);
     let Some(all) = pair.and_then(|pair| bodies.of_pair(&pair)) else { return Default::default() };
-    let those = |asks: &dyn Fn(&Wanted) -> bool| {
-        all.iter().filter(|(_, one)| asks(one)).map(|(identity, _)| identity.clone()).collect()
+    let select = |predicate: &dyn Fn(&Wanted) -> bool| {
+        all.iter().filter(|(_, one)| predicate(one)).map(|(identity, _)| identity.clone()).collect()
     };
-    (those(&|one| is_orphaned || one.is_kept), those(&|one| one.is_confirmed))
+    (select(&|one| is_orphaned || one.is_kept), select(&|one| one.is_confirmed))
 }
 
 impl Invariant for GuardHolds {

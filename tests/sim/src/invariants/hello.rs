@@ -1,11 +1,9 @@
-//! Rules 5 and 9: what a Hello names is what the durable ledger holds: its fence and its root, never
-//! something that is not stored yet.
+//! Rules 5 and 9: a Hello carries the fence and root of the durable ledger, never of a write that is still pending.
 
 use proto_model::delta::ToHub;
 
 use super::{Context, Invariant, Seen};
 
-/// Compares each Hello with the ledger.
 #[derive(Debug, Default)]
 pub struct Hello;
 
@@ -16,7 +14,7 @@ impl Invariant for Hello {
 
     fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
         let Seen::Said { cluster, message: ToHub::Hello(hello) } = seen else { return Ok(()) };
-        // A spoke that holds nothing, or lost a part of it, says so with an empty fence.
+        // A spoke with an empty or damaged ledger sends an empty fence.
         if hello.fence.hub_id.is_empty() {
             return Ok(());
         }
@@ -26,7 +24,7 @@ impl Invariant for Hello {
             return Ok(());
         }
         Err(format!(
-            "{cluster} says that it holds {:?} with root {:?}, and its ledger says {:?}",
+            "{cluster} sent a Hello with fence {:?} and root {:?}, but its ledger has {:?}",
             hello.fence,
             hello.root,
             ledger.last().map(|root| (&root.fence, root.root))

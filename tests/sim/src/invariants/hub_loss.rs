@@ -1,6 +1,5 @@
-//! Rule 10: losing the hub changes nothing in a cluster. With the hub gone for good, what was
-//! changed or deleted by hand comes back, no ledger changes, and after a restart a spoke goes on
-//! from its ledger alone.
+//! Rule 10: losing the hub changes nothing in a cluster. With the hub permanently gone, manual edits and deletions are
+//! still corrected, no ledger changes, and a restarted spoke continues from its ledger alone.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +8,9 @@ use proto_model::Digest;
 use super::liveness::differences;
 use crate::world::World;
 
-/// What the ledgers say, by cluster: the generation, and the digest over what is assigned.
+/// The generation and root digest of each cluster's ledger.
 pub type Ledgers = BTreeMap<String, Option<(u64, Digest)>>;
 
-/// What the ledgers of these clusters say now.
 #[must_use]
 pub fn ledgers(world: &World, clusters: &[String]) -> Ledgers {
     let last = |name: &String| {
@@ -22,15 +20,12 @@ pub fn ledgers(world: &World, clusters: &[String]) -> Ledgers {
     clusters.iter().filter_map(last).collect()
 }
 
-/// Compares the clusters with their ledgers, and those with what they were.
-///
-/// # Errors
-/// What is different.
+/// Checks that the ledgers are unchanged and that each cluster matches its ledger.
 pub fn check(world: &World, before: &Ledgers) -> Result<(), String> {
     let clusters: Vec<String> = before.keys().cloned().collect();
     let after = ledgers(world, &clusters);
     if after != *before {
-        return Err(format!("without a hub, ledgers went from {before:?} to {after:?}"));
+        return Err(format!("without a hub, ledgers changed from {before:?} to {after:?}"));
     }
     let different: Vec<String> = clusters.iter().flat_map(|name| differences(world, name)).collect();
     if different.is_empty() { Ok(()) } else { Err(format!("without a hub, {}", different.join("; "))) }

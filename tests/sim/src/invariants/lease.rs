@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use super::{Context, Invariant, Seen};
 
-/// Remembers who holds a Lease.
 #[derive(Debug, Default)]
 pub struct Lease {
     held: BTreeSet<String>,
@@ -24,7 +23,7 @@ impl Invariant for Lease {
                 self.held.remove(*cluster);
             }
             Seen::Issued { cluster, op } if !self.held.contains(*cluster) => {
-                return Err(format!("{cluster} asks for {op:?} without the Lease"));
+                return Err(format!("{cluster} sent {op:?} without holding the Lease"));
             }
             _ => {}
         }

@@ -1,5 +1,5 @@
-//! Rule 9: the ledger is durable before the first apply of what it says, and never goes back to an
-//! older epoch, incarnation or generation.
+//! Rule 9: an assignment is durable in the ledger before it is first applied, and the ledger never returns to an older
+//! epoch, incarnation or generation.
 
 use proto_model::object;
 use spoke_core::ledger::ROOT_KEY;
@@ -8,7 +8,6 @@ use spoke_core::port::Op;
 use super::{Context, Invariant, Seen, bundle_of};
 use crate::bodies::payload;
 
-/// Compares what is applied with the ledger, and each ledger with the one before.
 #[derive(Debug, Default)]
 pub struct LedgerFirst;
 
@@ -25,17 +24,14 @@ impl Invariant for LedgerFirst {
                 if context.ledger(cluster)?.gives(context.bodies, bundle, &identity, &wanted) {
                     return Ok(());
                 }
-                Err(format!(
-                    "{cluster} applies {identity} of {bundle} as {wanted}, which its durable ledger \
-                     does not say"
-                ))
+                Err(format!("{cluster} applied {identity} of {bundle} as {wanted}, which is not in its durable ledger"))
             }
             Seen::Durable { cluster, key, bytes: Some(_) } if *key == ROOT_KEY => {
                 let roots = &context.ledger(cluster)?.roots;
                 let [.., before, after] = &roots[..] else { return Ok(()) };
                 let order =
                     |root: &crate::history::Root| (root.fence.epoch, root.fence.incarnation, root.fence.generation);
-                // A cluster that left the fleet with nothing belongs to no hub.
+                // A cluster that left the fleet has an empty ledger and belongs to no hub.
                 let has_left = before.entries.is_empty() && after.fence == proto_model::Fence::default();
                 if before.fence.hub_id.is_empty()
                     || has_left
@@ -43,7 +39,7 @@ impl Invariant for LedgerFirst {
                 {
                     return Ok(());
                 }
-                Err(format!("the ledger of {cluster} goes from {:?} to {:?}", before.fence, after.fence))
+                Err(format!("the ledger fence of {cluster} regressed from {:?} to {:?}", before.fence, after.fence))
             }
             _ => Ok(()),
         }

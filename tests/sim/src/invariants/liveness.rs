@@ -1,5 +1,4 @@
-//! Rule 19: when faults stop, every reachable spoke reaches its generation and everything settles;
-//! afterwards nobody writes anything any more.
+//! Rule 19: once faults stop, every reachable spoke reaches its generation, the fleet settles, and all writes stop.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +10,7 @@ use super::{Context, Invariant, Seen, owners};
 use crate::bodies::payload;
 use crate::world::World;
 
-/// Nothing is written while everything rests.
+/// Checks that nothing is written during the quiet period.
 #[derive(Debug, Default)]
 pub struct Rest {
     is_rest: bool,
@@ -23,19 +22,19 @@ impl Invariant for Rest {
     }
 
     fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {
-        let broken = |what: String| Err(format!("everything had settled, and then {what}"));
+        let broken = |what: String| Err(format!("after the fleet had settled, {what}"));
         match seen {
             Seen::Rest => self.is_rest = true,
             Seen::RestOver => self.is_rest = false,
             _ if !self.is_rest => {}
             Seen::Applied { entry, .. } => {
-                return broken(format!("the log got an entry: {:?}", entry.commands));
+                return broken(format!("the log received an entry: {:?}", entry.commands));
             }
             Seen::Issued {
                 cluster,
                 op: op @ (Op::Apply { .. } | Op::Delete { .. } | Op::Patch { .. } | Op::EnsureNamespace(_)),
             } => {
-                return broken(format!("{cluster} asked for {op:?}"));
+                return broken(format!("{cluster} sent {op:?}"));
             }
             Seen::Durable { cluster, key, .. } => {
                 return broken(format!("{cluster} wrote {key} to its ledger"));
@@ -49,8 +48,7 @@ impl Invariant for Rest {
     }
 }
 
-/// Why a world is not settled: for each thing that is not as it should be, a sentence. The clusters are looked at once
-/// the hub holds them for settled.
+/// The reasons why the world has not settled. Clusters are inspected only once the hub considers them settled.
 #[must_use]
 pub fn unsettled(world: &World) -> Vec<String> {
     let hub = unsettled_hub(world);
@@ -60,10 +58,10 @@ pub fn unsettled(world: &World) -> Vec<String> {
     world.fleet().iter().flat_map(|fleet| fleet.clusters.keys()).flat_map(|name| differences(world, name)).collect()
 }
 
-/// What the hub knows not to be settled.
+/// The reasons that are visible in the hub's state.
 fn unsettled_hub(world: &World) -> Vec<String> {
     let mut out = Vec::new();
-    let Some(fleet) = world.fleet() else { return vec!["nobody leads".into()] };
+    let Some(fleet) = world.fleet() else { return vec!["the hub has no leader".into()] };
     out.extend(world.behind().into_iter().map(|replica| format!("replica {replica} is behind")));
     for (cluster, all) in &fleet.suspensions {
         out.push(format!("{cluster} is suspended: {all:?}"));
@@ -71,10 +69,8 @@ fn unsettled_hub(world: &World) -> Vec<String> {
     for (name, bundle) in &fleet.bundles {
         if !bundle.is_at_goal() {
             let off: Vec<u32> = bundle.goal.keys().copied().filter(|cluster| !bundle.has_goal(*cluster)).collect();
-            let (waits, rollout) = (world.holds(name), bundle.rollout.as_deref());
-            out.push(format!(
-                "{name} is not at its goal in {off:?}: it waits in {waits:?}, with the rollout {rollout:?}"
-            ));
+            let (holds, rollout) = (world.holds(name), bundle.rollout.as_deref());
+            out.push(format!("{name} is not at its goal in {off:?}; holds: {holds:?}; rollout: {rollout:?}"));
         }
         if let Some(rollout) = bundle.rollout.as_ref().filter(|rollout| rollout.is_under_way()) {
             out.push(format!("the rollout of {name} is {:?} at {:?}", rollout.state, rollout.at));
@@ -110,7 +106,7 @@ fn unsettled_hub(world: &World) -> Vec<String> {
     out
 }
 
-/// How a cluster differs from what its durable ledger says.
+/// The differences between a cluster and its durable ledger.
 #[must_use]
 pub fn differences(world: &World, cluster: &str) -> Vec<String> {
     let mut out = Vec::new();
@@ -124,22 +120,22 @@ pub fn differences(world: &World, cluster: &str) -> Vec<String> {
         for (identity, one) in &*all {
             wanted.insert((bundle.clone(), identity.clone()));
             match state.object(identity) {
-                // A Job that came to its end may vanish.
+                // A finished Job may have been removed.
                 None if identity.kind.is("batch", "Job") => {}
-                // What bears no mark is looked at once in a long while.
+                // Objects without an owner label are not watched, only polled rarely.
                 None if one.is_made_once && world.is_unmarked(cluster, identity) => {}
                 None => out.push(format!("{cluster} lacks {identity} of {bundle}")),
-                // However it was made, and by whomever.
+                // A create-only object may have any content and any creator.
                 Some(_) if one.is_made_once => {}
                 Some(live) if payload(&live) != one.text => {
                     let (is, text) = (payload(&live), &one.text);
                     out.push(format!("{cluster} has {identity} of {bundle} as {is}, not as {text}"));
                 }
                 Some(live) if one.data.as_ref().is_some_and(|data| live.get("data") != Some(data)) => {
-                    out.push(format!("{cluster} has other data in {identity} of {bundle}"));
+                    out.push(format!("{cluster} has unexpected data in {identity} of {bundle}"));
                 }
                 Some(live) if !owners(&live).contains(bundle) => {
-                    out.push(format!("{identity} of {bundle} in {cluster} lacks its mark"));
+                    out.push(format!("{identity} of {bundle} in {cluster} has no owner label"));
                 }
                 Some(_) => {}
             }
@@ -148,9 +144,9 @@ pub fn differences(world: &World, cluster: &str) -> Vec<String> {
     for identity in state.identities() {
         let Some(live) = state.object(identity) else { continue };
         let is_wanted = |bundle: &String| wanted.contains(&(bundle.clone(), identity.clone()));
-        let marked = owners(&live);
-        if !marked.is_empty() && !marked.iter().any(is_wanted) && !world.is_copy(cluster, identity) {
-            out.push(format!("{cluster} still has {identity} of {marked:?}"));
+        let labelled_owners = owners(&live);
+        if !labelled_owners.is_empty() && !labelled_owners.iter().any(is_wanted) && !world.is_copy(cluster, identity) {
+            out.push(format!("{cluster} still has {identity} of {labelled_owners:?}"));
         }
     }
     out

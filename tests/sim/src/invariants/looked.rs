@@ -1,4 +1,4 @@
-//! When spokes last looked at objects: what somebody made or changed since then they cannot know of yet.
+//! Tracks when each spoke last read each object, to decide which external changes it may not have seen yet.
 
 use std::collections::BTreeMap;
 
@@ -7,25 +7,23 @@ use spoke_core::port::Op;
 
 use super::{Context, Seen};
 
-/// Longer than it takes from a look to the request that follows from it, in milliseconds.
+/// An upper bound on the time between a read and the write that follows from it.
 const REQUEST_MILLIS: u64 = 5_000;
 
-/// By cluster and object: when it was last looked at, in milliseconds of the simulation.
+/// The simulated time of the last read, by cluster and object.
 #[derive(Debug, Default)]
 pub(super) struct Looked {
     at: BTreeMap<(String, Identity), u64>,
 }
 
 impl Looked {
-    /// Takes note of a look.
     pub(super) fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) {
         if let Seen::Happened { cluster, op: Op::Get { identity, .. }, .. } = seen {
             self.at.insert(((*cluster).to_owned(), identity.clone()), context.now_millis);
         }
     }
 
-    /// Whether what somebody did to an object at a time may be unknown to a spoke that acts now: it has not looked
-    /// since, and need not have.
+    /// Whether a spoke may be unaware of an external change: it has not read the object since, and no read is due.
     pub(super) fn may_be_unknown(
         &self,
         cluster: &str,
@@ -33,8 +31,8 @@ impl Looked {
         foreign_since: Option<u64>,
         context: &Context<'_>,
     ) -> bool {
-        let looked = self.at.get(&(cluster.to_owned(), identity.clone())).copied().unwrap_or_default();
-        let is_new = foreign_since.is_some_and(|at| at >= looked);
-        is_new && context.now_millis < looked + limits::ABSENT_MILLIS + REQUEST_MILLIS
+        let read_at = self.at.get(&(cluster.to_owned(), identity.clone())).copied().unwrap_or_default();
+        let is_new = foreign_since.is_some_and(|at| at >= read_at);
+        is_new && context.now_millis < read_at + limits::ABSENT_MILLIS + REQUEST_MILLIS
     }
 }

@@ -1,32 +1,31 @@
-//! What must always hold, each in a file of its own. The numbers are those of the rules in the
-//! design's chapter "What must always hold".
+//! The invariants that the simulation checks, one per file. The numbers refer to the rules in the design document.
 //!
-//! | rule | invariant | what is looked at |
+//! | rule | invariant | check |
 //! |---|---|---|
-//! | 3 | [`replay`] | the log, read again, gives the same Fleet |
-//! | 5 | [`one_content`] | a fence means one content for ever, at the hub and in ledgers |
-//! | 5, 9 | [`hello`] | a Hello names the fence and root of the durable ledger |
-//! | 6 | [`older_health`] | a cluster counts as settled only on a report of this assignment |
-//! | 6 | [`truthful`] | Applied is said only of what was applied |
-//! | 9 | [`ledger_first`] | nothing is applied that the durable ledger does not name; no fence goes back |
-//! | 10 | [`hub_loss`] | what happens to a cluster while the hub is gone |
-//! | 11 | [`one_owner`] | no bundle takes an object of another, or of somebody else |
-//! | 12 | [`deletes`] | every deletion is within its five conditions |
-//! | 13 | [`guard`] | what assignments take away stays within the guard, or was approved |
-//! | 15 | [`lease`] | nothing is asked of a cluster without its Lease |
-//! | 16, 17 | [`bounds`] | limits hold, and what is under way is bounded |
-//! | 18 | [`no_content`] | no word of ours carries what is in an object |
-//! | 19 | [`liveness`] | when faults stop, everything settles, and then rests |
-//! | – | [`recovery`] | a hub from an older state moves nothing by itself |
-//! | – | [`suspended`] | what was suspended is neither moved nor touched |
-//! | – | [`asked`] | what objects ask for, and what bundles leave alone |
-//! | – | [`pace`] | rollouts keep to slots, soak and people's words, and everybody who waits has a reason |
+//! | 3 | [`replay`] | replaying the log produces the same Fleet |
+//! | 5 | [`one_content`] | a fence always identifies the same content, at the hub and in ledgers |
+//! | 5, 9 | [`hello`] | a Hello carries the fence and root of the durable ledger |
+//! | 6 | [`stale_health`] | a cluster counts as settled only after a report on its current assignment |
+//! | 6 | [`applied_reports`] | a spoke reports Applied only after applying the assignment |
+//! | 9 | [`ledger_first`] | only durable assignments are applied, and fences never regress |
+//! | 10 | [`hub_loss`] | clusters keep reconciling without the hub |
+//! | 11 | [`one_owner`] | no bundle overwrites an object of another bundle or client |
+//! | 12 | [`deletes`] | every deletion meets its five conditions |
+//! | 13 | [`guard`] | deletions stay within the guard or are approved |
+//! | 15 | [`lease`] | a spoke sends requests only while it holds the Lease |
+//! | 16, 17 | [`bounds`] | sizes and in-flight work stay within their limits |
+//! | 18 | [`no_content`] | no message contains object content |
+//! | 19 | [`liveness`] | once faults stop, the fleet settles and writes stop |
+//! | – | [`recovery`] | a restored hub changes nothing until it is resumed |
+//! | – | [`suspended`] | suspended bundles are neither reassigned nor written |
+//! | – | [`object_policy`] | object annotations and ignore rules are honored |
+//! | – | [`pacing`] | rollouts respect concurrency, soak times and pauses; every waiting cluster has a hold |
 //! | – | [`budget`] | too many failures stop a rollout |
-//! | – | [`windows`] | nothing begins outside of windows |
-//! | – | [`back`] | what failed does not come back by itself |
-//! | – | [`tried`] | what nobody was well on goes no further |
-//! | – | [`waves`] | a wave gets nothing before its turn, and before somebody agreed where that is asked for |
-//! | – | [`planner`] | planning what is dirty equals planning everything |
+//! | – | [`windows`] | nothing is assigned outside a window |
+//! | – | [`no_auto_retry`] | a failed release is not retried automatically |
+//! | – | [`unproven`] | a rollout does not advance past a cluster that never became healthy |
+//! | – | [`waves`] | a wave gets the goal only in order, and after any required approval |
+//! | – | [`planner`] | incremental planning equals full planning |
 
 pub mod asked;
 pub mod back;
@@ -69,192 +68,115 @@ use spoke_core::status::local::Suspended;
 use crate::bodies::Bodies;
 use crate::history::History;
 
-/// Something that happened, as an invariant sees it.
+/// An occurrence in the simulation that invariants can check.
 #[derive(Debug)]
 pub enum Seen<'a> {
-    /// An entry took effect for the first time.
-    Applied {
-        /// The entry.
-        entry: &'a Entry,
-        /// Fleet before it.
-        before: &'a Fleet,
-        /// Fleet after it.
-        after: &'a Fleet,
-    },
+    /// A log entry was committed and applied for the first time.
+    Applied { entry: &'a Entry, before: &'a Fleet, after: &'a Fleet },
     /// The leader has nothing to propose.
     Idle {
-        /// What a plan of all bundles gives.
+        /// The result of planning all bundles from scratch.
         everything: &'a Moves,
-        /// Clusters off their goal that have no reason.
+        /// Clusters that are not at their goal and have no hold.
         unexplained: &'a [String],
     },
-    /// A hub began, with the Fleet that the log gave it.
+    /// A replica started and rebuilt Fleet from the log.
     Replayed {
-        /// What stood before it was killed.
+        /// The committed state.
         before: &'a Fleet,
-        /// What the log gave.
+        /// The replayed state.
         after: &'a Fleet,
     },
-    /// Somebody took a backup of the hub.
+    /// A backup of the hub was taken.
     BackedUp,
-    /// The hub came back with what was in that.
+    /// The hub was restored from the last backup.
     Recovered,
-    /// A head is to be published with these guards.
+    /// A head is about to be published with these guards.
     Published {
-        /// Its commit.
         commit: &'a str,
         /// By full name of the bundle.
         guards: &'a BTreeMap<String, Guard>,
-        /// A bundle that can't be rendered, and what the hub would have learned of it.
+        /// A bundle that failed to render, and its intended goal.
         unrendered: Option<&'a (String, hub_core::desired::publish::Wanted)>,
     },
-    /// An operator let a deletion go.
+    /// An operator approved a deletion.
     Approved {
         /// Full name of the bundle.
         bundle: &'a str,
-        /// Number of the cluster.
         cluster: u32,
         /// The goal that was shown; `None` is a removal.
         goal: Option<Pair>,
     },
-    /// A spoke said something to the hub.
-    Said {
-        /// Which.
-        cluster: &'a str,
-        /// What.
-        message: &'a ToHub,
-    },
-    /// A spoke said something for its log.
-    Logged {
-        /// Which.
-        cluster: &'a str,
-        /// What.
-        words: &'a str,
-    },
-    /// The hub gave a stream something.
-    Told {
-        /// Whose stream.
-        cluster: &'a str,
-        /// Which stream.
-        stream: u64,
-        /// What.
-        message: &'a ToSpoke,
-    },
-    /// The hub heard an Ack or a Nack on a stream.
-    Answered {
-        /// Which stream.
-        stream: u64,
-    },
-    /// A stream is gone.
-    Ended {
-        /// Which stream.
-        stream: u64,
-    },
-    /// A spoke asked its cluster for something.
-    Issued {
-        /// Which.
-        cluster: &'a str,
-        /// What.
-        op: &'a Op,
-    },
-    /// A request arrived at a cluster and will be carried out.
+    /// A spoke sent a message to the hub.
+    Said { cluster: &'a str, message: &'a ToHub },
+    /// A spoke logged a message.
+    Logged { cluster: &'a str, words: &'a str },
+    /// The hub sent a message on a stream.
+    Told { cluster: &'a str, stream: u64, message: &'a ToSpoke },
+    /// The hub received an Ack or a Nack on a stream.
+    Answered { stream: u64 },
+    /// A stream closed.
+    Ended { stream: u64 },
+    /// A spoke sent a request to its API server.
+    Issued { cluster: &'a str, op: &'a Op },
+    /// A request reached the API server and is about to be executed.
     Reached {
-        /// Which.
         cluster: &'a str,
-        /// What.
         op: &'a Op,
-        /// The object that it is about, as it is.
+        /// The target object before the request.
         live: Option<&'a Json>,
-        /// When somebody else last made, replaced or annotated it, in milliseconds of the simulation.
+        /// The simulated time at which another client last created, replaced or annotated the object.
         foreign_since: Option<u64>,
     },
-    /// A request was carried out.
-    Happened {
-        /// Which.
-        cluster: &'a str,
-        /// What.
-        op: &'a Op,
-        /// What came of it.
-        outcome: &'a Outcome,
-    },
-    /// A record of a ledger is durable from now on, or deleted.
+    /// A request completed.
+    Happened { cluster: &'a str, op: &'a Op, outcome: &'a Outcome },
+    /// A ledger record was durably written or deleted.
     Durable {
-        /// Which.
         cluster: &'a str,
-        /// The record.
         key: &'a str,
-        /// Its bytes; `None`: deleted.
+        /// `None` for a deletion.
         bytes: Option<&'a [u8]>,
     },
-    /// A spoke has been told that what it stored is durable.
-    Known {
-        /// Which.
-        cluster: &'a str,
-    },
-    /// The ledger of a cluster is gone or another's, and with it what was known.
-    Forgotten {
-        /// Which.
-        cluster: &'a str,
-    },
-    /// A spoke holds the Lease, or does not.
-    Lease {
-        /// Which.
-        cluster: &'a str,
-        /// Whether it does.
-        is_held: bool,
-    },
-    /// Somebody ended a suspension at a cluster.
-    Resumed {
-        /// Which.
-        cluster: &'a str,
-    },
-    /// A spoke says that it has written down what is suspended.
-    Obeyed {
-        /// Which.
-        cluster: &'a str,
-        /// What is.
-        suspended: &'a [Suspended],
-    },
-    /// From now on nothing may be written anywhere.
+    /// A spoke was notified that its writes are durable.
+    Known { cluster: &'a str },
+    /// A cluster's ledger was lost, or the cluster was replaced.
+    Forgotten { cluster: &'a str },
+    /// A spoke acquired or lost the Lease.
+    Lease { cluster: &'a str, is_held: bool },
+    /// An operator ended a local suspension.
+    Resumed { cluster: &'a str },
+    /// A spoke confirmed that it has stored these suspensions.
+    Obeyed { cluster: &'a str, suspended: &'a [Suspended] },
+    /// The quiet period started: any write is now a violation.
     Rest,
-    /// The rest is over.
+    /// The quiet period ended.
     RestOver,
 }
 
-/// What every invariant may look at.
+/// The state that all invariants can read.
 #[derive(Debug)]
 pub struct Context<'a> {
-    /// Milliseconds of the simulation.
     pub now_millis: u64,
-    /// The hub's bodies.
     pub bodies: &'a Bodies,
     /// Ledgers, by cluster.
     pub ledgers: &'a BTreeMap<String, History>,
 }
 
 impl Context<'_> {
-    /// The ledger of a cluster.
-    ///
-    /// # Errors
-    /// There is none: nothing was stored yet.
     pub fn ledger(&self, cluster: &str) -> Result<&History, String> {
         self.ledgers.get(cluster).ok_or_else(|| format!("{cluster} has no ledger yet"))
     }
 }
 
-/// Something that must always hold.
+/// A property that must hold at every step. Its name matches its file.
 pub trait Invariant {
-    /// Its name: that of its file.
     fn name(&self) -> &'static str;
 
-    /// Looks at what happened.
-    ///
-    /// # Errors
-    /// How it is broken.
+    /// Checks one occurrence, and describes the violation if there is one.
     fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String>;
 }
 
-/// All of them that look at every step.
+/// All invariants that are checked at every step.
 #[must_use]
 pub fn all() -> Vec<Box<dyn Invariant>> {
     vec![
@@ -284,39 +206,36 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
     ]
 }
 
-/// A broken invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which.
     pub invariant: &'static str,
-    /// How.
     pub what: String,
-    /// When, in milliseconds of the simulation.
+    /// Simulated time.
     pub at_millis: u64,
 }
 
 impl std::fmt::Display for Violation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} is broken at {} ms: {}", self.invariant, self.at_millis, self.what)
+        write!(f, "invariant {} violated at {} ms: {}", self.invariant, self.at_millis, self.what)
     }
 }
 
-/// The bundles that an object's marks name, of our hub.
+/// The bundles named in an object's owner annotation.
 #[must_use]
 pub fn owners(object: &Json) -> Vec<String> {
-    let marks = proto_model::object::annotation(object, spoke_core::port::OWNER_ANNOTATION);
-    let marks: Vec<Json> = marks.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+    let entries = proto_model::object::annotation(object, spoke_core::port::OWNER_ANNOTATION);
+    let entries: Vec<Json> = entries.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
     let bundle = |mark: &Json| Some(mark.get("bundle")?.as_str()?.to_owned());
-    marks.iter().filter_map(bundle).collect()
+    entries.iter().filter_map(bundle).collect()
 }
 
-/// The bundle behind a field manager.
+/// The bundle that a field manager belongs to.
 #[must_use]
 pub fn bundle_of(manager: &str) -> &str {
     manager.strip_prefix("drover/").unwrap_or(manager)
 }
 
-/// The identity that a request writes, or would write.
+/// The object that a request writes, or would write if it were not a dry run.
 #[must_use]
 pub fn aimed_at(op: &Op) -> Option<Identity> {
     match op {
@@ -325,7 +244,7 @@ pub fn aimed_at(op: &Op) -> Option<Identity> {
     }
 }
 
-/// The identity that a request is about, where it writes.
+/// The object that a request writes, if any.
 #[must_use]
 pub fn written(op: &Op) -> Option<Identity> {
     match op {

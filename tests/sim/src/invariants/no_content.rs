@@ -1,15 +1,14 @@
-//! Rule 18: nothing that Drover says carries what is in an object. Every Secret and ConfigMap of the
-//! simulation has a marker in its data; no report, refusal or log line may have it.
+//! Rule 18: Drover's messages never contain object content. Every simulated Secret and ConfigMap has a marker in its
+//! data, which must not appear in any report, Nack or log line.
 
 use proto_model::delta::ToHub;
 
 use super::{Context, Invariant, Seen};
 use crate::repo::{CONTENT_MARKER, SECRET_MARKER};
 
-/// The marker of Secrets as base64.
+/// The Secret marker in base64.
 const ENCODED_MARKER: &str = "UzNDUkVU";
 
-/// Looks for markers.
 #[derive(Debug, Default)]
 pub struct NoContent;
 
@@ -33,7 +32,7 @@ impl Invariant for NoContent {
 fn check(words: &str) -> Result<(), String> {
     let markers = [SECRET_MARKER, CONTENT_MARKER, ENCODED_MARKER];
     match markers.iter().find(|marker| words.contains(*marker)) {
-        Some(_) => Err(format!("content in {words:?}")),
+        Some(_) => Err(format!("object content leaked in {words:?}")),
         None => Ok(()),
     }
 }

@@ -1,5 +1,5 @@
-//! Rule 6: a cluster counts as settled only on a report that its spoke made about *this*
-//! assignment, at or above the generation that brought it. Older health never counts.
+//! Rule 6: a cluster counts as settled only after its spoke reports on the current assignment, at or above the
+//! generation that introduced it. Health reported for an older assignment never counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,21 +12,20 @@ use super::{Context, Invariant, Seen};
 
 type Pairing = (String, String);
 
-/// Remembers what was assigned when, and who said that it is Applied and Healthy.
 #[derive(Debug, Default)]
 pub struct OlderHealth {
-    /// By cluster and bundle: what is assigned, by which incarnation and generation.
+    /// By cluster and bundle: the assigned pair, and the incarnation and generation that introduced it.
     assigned: BTreeMap<Pairing, (Pair, u64, u64)>,
     settled: BTreeSet<Pairing>,
-    /// By cluster and bundle: what was said to be Applied and Healthy, at which generation.
+    /// By cluster and bundle: the pairs and generations reported as Applied and Healthy.
     said: BTreeMap<Pairing, BTreeSet<(Pair, u64)>>,
-    /// Whether what is assigned was taken from an older state.
+    /// Whether the next assignments come from a backup.
     is_older: bool,
 }
 
 impl OlderHealth {
-    /// `told`: clusters and bundles of which somebody said what is held. What was said of that before is about it.
-    fn fleet(&mut self, fleet: &Fleet, told: &BTreeSet<(&str, &str)>) -> Result<(), String> {
+    /// `recounted` lists the clusters and bundles whose assignments came from the spoke, so its earlier reports count.
+    fn fleet(&mut self, fleet: &Fleet, recounts: &BTreeSet<(&str, &str)>) -> Result<(), String> {
         let is_older = std::mem::take(&mut self.is_older);
         let mut settled = BTreeSet::new();
         for (bundle, known) in &fleet.bundles {
@@ -34,24 +33,24 @@ impl OlderHealth {
                 let Some((cluster, state)) = fleet.by_number(*number) else { continue };
                 let Some(pair) = fleet.assigned(known, *number) else { continue };
                 let pairing = (cluster.to_owned(), bundle.clone());
-                let is_told = told.contains(&(cluster, bundle));
-                let is_known = is_older || is_told;
+                let is_recounted = recounts.contains(&(cluster, bundle));
+                let is_known = is_older || is_recounted;
                 let fresh = (pair, state.incarnation, if is_known { 0 } else { state.generation });
                 let held = self.assigned.entry(pairing.clone()).or_insert(fresh);
-                if is_told || (held.0, held.1) != (pair, state.incarnation) {
+                if is_recounted || (held.0, held.1) != (pair, state.incarnation) {
                     *held = fresh;
                 }
                 if !known.is_settled(*number) {
                     continue;
                 }
                 let since = held.2;
-                let said = self.said.get(&pairing);
-                let is_true =
-                    said.is_some_and(|all| all.iter().any(|(one, generation)| *one == pair && *generation >= since));
-                if !is_true && !self.settled.contains(&pairing) {
+                let reported = self.said.get(&pairing);
+                let is_reported = reported
+                    .is_some_and(|all| all.iter().any(|(one, generation)| *one == pair && *generation >= since));
+                if !is_reported && !self.settled.contains(&pairing) {
                     return Err(format!(
-                        "{bundle} counts as settled in {cluster}, assigned with generation {since}; \
-                         its spoke only said so of {said:?}"
+                        "{bundle} counts as settled in {cluster} on the assignment of generation {since}, \
+                             but its spoke reported healthy only for {reported:?}"
                     ));
                 }
                 settled.insert(pairing);
@@ -68,18 +67,18 @@ impl OlderHealth {
     }
 }
 
-/// What clusters said that they hold, where the hub knew it otherwise.
+/// The clusters and bundles for which a spoke corrected the hub's record of its assignment.
 fn recounted(entry: &Entry) -> BTreeSet<(&str, &str)> {
-    let told = entry.commands.iter().filter_map(|one| match one {
-        Command::Recount(told) => Some(told),
+    let recounts = entry.commands.iter().filter_map(|one| match one {
+        Command::Recount(recounts) => Some(recounts),
         _ => None,
     });
-    told.flat_map(|told| told.held.iter().map(|one| (&*told.cluster, &*one.bundle))).collect()
+    recounts.flat_map(|recounts| recounts.held.iter().map(|one| (&*recounts.cluster, &*one.bundle))).collect()
 }
 
 impl Invariant for OlderHealth {
     fn name(&self) -> &'static str {
-        "older_health"
+        "stale_health"
     }
 
     fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {

@@ -1,5 +1,5 @@
-//! Rule 5: one (epoch, incarnation, generation) means one content for ever. Looked at in Fleet, in
-//! deltas on their way, and in ledgers.
+//! Rule 5: a fence (epoch, incarnation, generation) always identifies the same content. Checked in Fleet, in deltas and
+//! in ledgers.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use proto_model::{Digest, Fence, Permit};
 use super::{Context, Invariant, Seen};
 
 type Place = (String, (u64, u64, u64));
-/// By bundle: what is assigned, what may be removed, and whether it is on its way out.
+/// By bundle: the assigned pair, the permit, and whether the bundle is being removed.
 type Content = BTreeMap<String, (Option<Pair>, Permit, bool)>;
 
-/// Remembers what every fence meant.
+/// Records the content first seen for each fence.
 #[derive(Debug, Default)]
 pub struct OneContent {
     assigned: BTreeMap<Place, Content>,
@@ -23,7 +23,7 @@ pub struct OneContent {
 
 impl OneContent {
     fn fleet(&mut self, fleet: &Fleet) -> Result<(), String> {
-        // Nothing is told to those that have not said what they hold.
+        // After a restore, the hub sends nothing to a cluster until it has reported its assignments.
         for (name, cluster) in fleet.clusters.iter().filter(|(_, cluster)| fleet.is_counted(cluster)) {
             let mut content = Content::new();
             for (bundle, known) in &fleet.bundles {
@@ -38,7 +38,8 @@ impl OneContent {
             let before = self.assigned.entry(place(name, &fence)).or_insert_with(|| content.clone());
             if *before != content {
                 return Err(format!(
-                    "generation {} of {name} (incarnation {}) was {before:?} and is {content:?}",
+                    "the content of generation {} of {name} (incarnation {}) changed from {before:?} to \
+                         {content:?}",
                     fence.generation, fence.incarnation
                 ));
             }
@@ -46,7 +47,7 @@ impl OneContent {
         Ok(())
     }
 
-    fn root(&mut self, cluster: &str, fence: &Fence, root: Digest, whose: &str) -> Result<(), String> {
+    fn root(&mut self, cluster: &str, fence: &Fence, root: Digest, origin: &str) -> Result<(), String> {
         if fence.hub_id.is_empty() {
             return Ok(());
         }
@@ -54,7 +55,7 @@ impl OneContent {
         if before == root {
             return Ok(());
         }
-        Err(format!("{whose} of {cluster}: {fence:?} meant root {before:?} and now means {root:?}"))
+        Err(format!("{origin} of {cluster}: the root for {fence:?} changed from {before:?} to {root:?}"))
     }
 }
 

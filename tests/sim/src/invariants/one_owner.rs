@@ -1,7 +1,7 @@
-//! Rule 11: an identity has one owning bundle per cluster. No bundle applies over an object that
-//! bears the mark of another bundle which still wants it, or over one that bears none: what it takes
-//! over is in its durable inventory first. What somebody else made is taken over only as the bundle's
-//! setting has it, and nothing is in an inventory because of its marks alone.
+//! Rule 11: an object has one owning bundle per cluster. A bundle applies over an object only if it owns it, or has
+//! first recorded the transfer or adoption in its durable inventory. A transfer requires that the previous owner no
+//! longer declares the object, and an adoption must be allowed by the bundle's settings. An owner label alone never
+//! puts an object in an inventory.
 
 use std::collections::BTreeSet;
 
@@ -17,12 +17,11 @@ use crate::history::{self, History};
 use super::looked::Looked;
 use super::{Context, Invariant, Seen, bundle_of, owners, written};
 
-/// Looks at whose every object is that is about to be applied.
 #[derive(Debug, Default)]
 pub struct OneOwner {
-    /// uids of objects that were ever applied by a bundle. No two clusters have one in common.
+    /// The uids of all objects that a bundle ever applied. Uids are unique across clusters.
     applied: BTreeSet<String>,
-    /// uids of objects that had just what a bundle wants, when it asked in a dry-run.
+    /// The uids of objects that already matched a bundle's dry run.
     alike: BTreeSet<String>,
     looked: Looked,
 }
@@ -38,21 +37,21 @@ impl OneOwner {
     ) -> Result<(), String> {
         if let Op::Apply { manifest, dry_run: true, .. } = op {
             let uid = live.pointer("/metadata/uid").and_then(Json::as_str);
-            // What a bundle ignores is not in what it sends.
+            // The manifest omits ignored fields.
             let mut sent = manifest["data"].as_object().into_iter().flatten();
-            let is_alike = sent.all(|(key, value)| live["data"][key] == *value);
-            self.alike.extend(uid.filter(|_| is_alike).map(str::to_owned));
+            let is_identical = sent.all(|(key, value)| live["data"][key] == *value);
+            self.alike.extend(uid.filter(|_| is_identical).map(str::to_owned));
         }
         let Op::Apply { manager, dry_run: false, .. } = op else { return Ok(()) };
         let Some(identity) = written(op).filter(|identity| !identity.kind.is_shared()) else {
             return Ok(());
         };
-        let (bundle, marked) = (bundle_of(manager), owners(live));
-        if marked.iter().any(|one| one == bundle) {
+        let (bundle, labelled_owners) = (bundle_of(manager), owners(live));
+        if labelled_owners.iter().any(|one| one == bundle) {
             return Ok(());
         }
         let ledger = context.ledger(cluster)?;
-        if let Some(other) = marked.first() {
+        if let Some(other) = labelled_owners.first() {
             let tracked = ledger.inventories.get(bundle).and_then(|all| all.objects.get(&identity));
             let uid = live.pointer("/metadata/uid").and_then(|uid| uid.as_str());
             let is_taken_over = tracked.is_some_and(|one| {
@@ -60,7 +59,7 @@ impl OneOwner {
             });
             let is_given_up = ledger.current().iter().any(|root| match root.entries.get(other.as_str()) {
                 Some(Entry::Remove(_)) => true,
-                // Nothing is known of it any more, and it was given another name.
+                // The previous owner has no ledger entry because it was renamed.
                 None => {
                     let settings = history::settings(context.bodies, root.entries.get(bundle));
                     settings.is_some_and(|settings| settings.replaces.contains(other))
@@ -69,16 +68,16 @@ impl OneOwner {
             });
             return match is_taken_over && is_given_up {
                 true => Ok(()),
-                false => Err(format!("{bundle} takes {identity} of {cluster} from {other}")),
+                false => Err(format!("{bundle} took {identity} in {cluster} from {other} without a valid transfer")),
             };
         }
-        // Its marks were taken off, but it is the object that the bundle made.
+        // The bundle may have created the object before its owner labels were removed.
         let uid = live.pointer("/metadata/uid").and_then(Json::as_str).unwrap_or_default();
         let tracked = ledger.inventories.get(bundle).and_then(|all| all.objects.get(&identity));
         let tracked = tracked.filter(|one| one.uid.as_deref() == Some(uid));
         let is_made_by_us = tracked.is_some() && self.applied.contains(uid) || manages(live, manager);
-        // Between the look and the request somebody else may be faster: no request of Kubernetes can rule that out for
-        // an apply.
+        // Another client may create the object between the read and the apply. Server-side apply has no precondition
+        // that prevents this.
         let is_race = self.looked.may_be_unknown(cluster, &identity, foreign_since, context);
         let is_adopted = tracked.is_some_and(|one| one.former == Some(Former::People));
         if is_made_by_us || is_race && !is_adopted {
@@ -87,24 +86,24 @@ impl OneOwner {
         if is_adopted && self.may_adopt(uid, bundle, &identity, context, ledger) {
             return Ok(());
         }
-        Err(format!("{bundle} applies over {identity} of {cluster}, which is nobody's"))
+        Err(format!("{bundle} applied over the unowned object {identity} in {cluster}"))
     }
 
-    /// Whether a bundle may take over what somebody else made.
+    /// Whether a bundle may adopt an object that another client created.
     fn may_adopt(&self, uid: &str, bundle: &str, identity: &Identity, context: &Context<'_>, ledger: &History) -> bool {
-        // What was allowed when it was met may be so no more when it is applied.
+        // The settings may have changed between the decision to adopt and the apply, so any root counts.
         let settings = ledger.roots.iter().filter_map(|root| {
             let entry = root.entries.get(bundle);
             let names = history::expected(context.bodies, entry)?.contains_key(identity);
             history::settings(context.bodies, entry).filter(|_| names)
         });
         let is_compared = identity.kind.is("", "ConfigMap") || identity.kind.is("", "Secret");
-        let is_alike = !is_compared || self.alike.contains(uid);
+        let is_identical = !is_compared || self.alike.contains(uid);
         let mut adopts = settings.map(|settings| settings.adopt);
-        adopts.any(|adopt| adopt == Adopt::Always || adopt == Adopt::IfNoDiff && is_alike)
+        adopts.any(|adopt| adopt == Adopt::Always || adopt == Adopt::IfNoDiff && is_identical)
     }
 
-    /// What is in an inventory was applied by some bundle, or is being taken over.
+    /// Checks that every object in an inventory was applied by a bundle, or is being transferred or adopted.
     fn inventoried(&self, cluster: &str, bundle: &str, context: &Context<'_>) -> Result<(), String> {
         let inventory = context.ledger(cluster)?.inventories.get(bundle);
         for (identity, one) in inventory.into_iter().flat_map(|all| &all.objects) {
@@ -112,7 +111,9 @@ impl OneOwner {
                 && one.former.is_none()
                 && !self.applied.contains(uid)
             {
-                return Err(format!("{bundle} counts {identity} of {cluster} as its own, which nobody ever applied"));
+                return Err(format!(
+                    "the inventory of {bundle} in {cluster} lists {identity}, which no bundle ever applied"
+                ));
             }
         }
         Ok(())

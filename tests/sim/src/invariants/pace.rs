@@ -1,5 +1,5 @@
-//! Rollouts: nothing is given to more clusters than may be under way, or while somebody stopped it; no wave begins before the
-//! one before has soaked; and what somebody holds back stays there.
+//! Checks rollout pacing: a wave stays within its concurrency limit, a stopped rollout assigns nothing, a wave starts
+//! only after the previous one has soaked, and a pinned bundle keeps its goal.
 
 use std::collections::BTreeMap;
 
@@ -12,34 +12,33 @@ use roaring::RoaringBitmap;
 
 use super::{Context, Invariant, Seen};
 
-/// How long an entry may be on its way into the log: what it says was so before that.
+/// The longest time between planning an entry and committing it.
 const ENTRY_MILLIS: u64 = 1_600;
 
-/// Remembers since when clusters are well on what they were given.
 #[derive(Debug, Default)]
 pub struct Pace {
-    /// By bundle and cluster, in milliseconds of the simulation.
+    /// The simulated time since which each cluster has been settled, by bundle and cluster.
     well: BTreeMap<(String, u32), u64>,
 }
 
-/// Whether soak, windows and budgets do not count.
+/// Whether the rollout skips soak times, windows and failure budgets.
 pub(super) fn is_hasty(rollout: &Rollout) -> bool {
     rollout.is_back || rollout.expedited.is_some()
 }
 
-/// Whether a cluster was told to leave, has come back, and is suspended: nothing is left of what it was given, and nobody
-/// waits until it may be given that again.
+/// Whether a cluster started to leave, rejoined and is now suspended. It has lost its assignment, and the rollout does
+/// not wait for it.
 fn has_lost_it(fleet: &Fleet, bundle: &str, cluster: u32) -> bool {
     let has_nothing = fleet.bundles.get(bundle).is_some_and(|bundle| !bundle.assigned.contains_key(&cluster));
     has_nothing && fleet.by_number(cluster).is_some_and(|(name, _)| fleet.suspensions.contains_key(name))
 }
 
-/// Carries out the steps of some moves.
+/// Applies the steps in `moves` to a rollout.
 pub(super) fn take(rollout: &mut Rollout, moves: &BundleMoves, clock_millis: u64) {
     moves.steps.iter().for_each(|step| rollout.take(step, clock_millis));
 }
 
-/// Clusters that are given the goal with some moves, but for those that leave the fleet: somebody told them to.
+/// The clusters that `moves` assigns the goal to, except those that an operator told to leave the fleet.
 pub(super) fn given(moves: &BundleMoves, fleet: &Fleet) -> RoaringBitmap {
     let leaves = |cluster: &u32| fleet.by_number(*cluster).is_some_and(|(_, known)| known.leaving.is_some());
     moves.clusters.0.iter().filter(|cluster| !leaves(cluster)).collect()
@@ -47,19 +46,19 @@ pub(super) fn given(moves: &BundleMoves, fleet: &Fleet) -> RoaringBitmap {
 
 impl Pace {
     fn note(&mut self, fleet: &Fleet, now_millis: u64) {
-        let mut well = BTreeMap::new();
+        let mut settled_since = BTreeMap::new();
         for (name, bundle) in &fleet.bundles {
             let moved = bundle.rollout.iter().flat_map(|rollout| &rollout.moved.0);
             for cluster in moved.filter(|cluster| bundle.is_settled(*cluster)) {
                 let key = (name.clone(), cluster);
                 let since = self.well.get(&key).copied().unwrap_or(now_millis);
-                well.insert(key, since);
+                settled_since.insert(key, since);
             }
         }
-        self.well = well;
+        self.well = settled_since;
     }
 
-    /// A place is left only after all that moved there were well for as long as it says.
+    /// Checks that every updated cluster of the current wave group has been settled for the soak time.
     fn soaked(&self, name: &str, rollout: &Rollout, fleet: &Fleet, now_millis: u64) -> Result<(), String> {
         let Some(at) = rollout.at.as_ref().filter(|_| !is_hasty(rollout)) else { return Ok(()) };
         let soak = rollout.policy.waves.get(at.wave as usize).map_or(0, |wave| wave.soak.secs * 1_000);
@@ -71,7 +70,8 @@ impl Pace {
             let since = self.well.get(&(name.to_owned(), cluster));
             if since.is_none_or(|since| now_millis + ENTRY_MILLIS < since + soak) {
                 return Err(format!(
-                    "the rollout of {name} leaves {at:?}, which soaks for {soak} ms, and cluster {cluster} is well since {since:?}"
+                    "the rollout of {name} left {at:?} before its soak of {soak} ms ended; cluster {cluster} \
+                         has been settled since {since:?}"
                 ));
             }
         }
@@ -86,10 +86,11 @@ impl Pace {
         after: &Fleet,
         now_millis: u64,
     ) -> Result<(), String> {
-        let (Some(was), Some(is)) = (before.bundles.get(&moves.bundle), after.bundles.get(&moves.bundle)) else {
+        let (Some(previous), Some(current)) = (before.bundles.get(&moves.bundle), after.bundles.get(&moves.bundle))
+        else {
             return Ok(());
         };
-        let Some(rollout) = was.rollout.as_deref() else { return Ok(()) };
+        let Some(rollout) = previous.rollout.as_deref() else { return Ok(()) };
         let mut rollout = rollout.clone();
         for step in &moves.steps {
             if matches!(step, Step::Enter(..) | Step::End) {
@@ -102,12 +103,12 @@ impl Pace {
             return Ok(());
         }
         rollout.give(&given, after.clock_millis);
-        allowed(&moves.bundle, before, was, &rollout, &given, together)?;
-        stays_back(&moves.bundle, was, is)
+        allowed(&moves.bundle, before, previous, &rollout, &given, together)?;
+        stays_back(&moves.bundle, previous, current)
     }
 }
 
-/// Clusters in which other bundles of an entry move as well, and objects go over from one to another.
+/// Clusters in which other bundles move in the same entry because objects are transferred between bundles.
 pub(super) fn together(entry: &Entry, moves: &BundleMoves) -> RoaringBitmap {
     let all = || entry.commands.iter().filter_map(|one| if let Command::Move(one) = one { Some(one) } else { None });
     let hands: RoaringBitmap = all().flat_map(|one| &one.hands.0).collect();
@@ -115,12 +116,12 @@ pub(super) fn together(entry: &Entry, moves: &BundleMoves) -> RoaringBitmap {
     others.filter(|cluster| hands.contains(*cluster)).collect()
 }
 
-/// Those of them in which nothing of the bundle is left: what goes over goes when whoever takes it does.
+/// The jointly moved clusters from which this bundle is removed entirely. The removal follows the new owner's rollout.
 pub(super) fn taken_along(entry: &Entry, moves: &BundleMoves, bundle: &Bundle) -> RoaringBitmap {
     together(entry, moves).into_iter().filter(|cluster| !bundle.goal.contains_key(cluster)).collect()
 }
 
-/// Whether a rollout may give these clusters the goal.
+/// Checks that the rollout may assign the goal to these clusters.
 fn allowed(
     name: &str,
     fleet: &Fleet,
@@ -130,39 +131,40 @@ fn allowed(
     together: &RoaringBitmap,
 ) -> Result<(), String> {
     if !matches!(rollout.state, State::Running | State::Done) {
-        return Err(format!("the rollout of {name} is {:?}, and goes on with {given:?}", rollout.state));
+        return Err(format!("the rollout of {name} is {:?}, but assigned its goal to {given:?}", rollout.state));
     }
     let places = places(fleet, bundle, &rollout.policy);
     let late: RoaringBitmap = rollout.late.keys().copied().collect();
-    // Whom somebody left out takes no slot and no budget.
+    // Skipped clusters count toward neither concurrency nor the failure budget.
     let late = late - &rollout.skipped.0;
     for (place, members) in &places {
-        // Who matches no wave comes last, a quarter at a time.
+        // Clusters that match no wave are updated last, 25% at a time.
         let wave = rollout.policy.waves.get(place.wave as usize);
         let slots = at_least_one(wave.map_or(Amount::Percent(25), |wave| wave.max_concurrent), members.len());
-        // Who goes along with another bundle takes no heed of slots.
-        let under_way = ((&late & members) - &rollout.failed.0 - together).len();
-        if !members.is_disjoint(&(given - together)) && under_way > slots {
-            return Err(format!("{under_way} clusters of {place:?} are under way for {name}, and {slots} may be"));
+        // Clusters that move jointly with another bundle are exempt from the concurrency limit.
+        let in_progress = ((&late & members) - &rollout.failed.0 - together).len();
+        if !members.is_disjoint(&(given - together)) && in_progress > slots {
+            return Err(format!(
+                "{in_progress} clusters of {place:?} are updating {name} at once; the limit is {slots}"
+            ));
         }
     }
     Ok(())
 }
 
-/// What somebody took back is wanted by nothing but their word.
-fn stays_back(name: &str, was: &Bundle, is: &Bundle) -> Result<(), String> {
-    if was.pinned.is_none() || is.pinned.is_none() {
+/// Checks that a pinned bundle keeps its goal until an operator unpins it.
+fn stays_back(name: &str, previous: &Bundle, current: &Bundle) -> Result<(), String> {
+    if previous.pinned.is_none() || current.pinned.is_none() {
         return Ok(());
     }
-    let changed = is.goal.iter().find(|(cluster, pair)| was.goal.get(*cluster).is_some_and(|before| before != *pair));
-    changed.map_or(Ok(()), |(cluster, _)| {
-        Err(format!("{name} is held back, and cluster {cluster} is to get something else"))
-    })
+    let changed =
+        current.goal.iter().find(|(cluster, pair)| previous.goal.get(*cluster).is_some_and(|before| before != *pair));
+    changed.map_or(Ok(()), |(cluster, _)| Err(format!("{name} is pinned, but the goal of cluster {cluster} changed")))
 }
 
 impl Invariant for Pace {
     fn name(&self) -> &'static str {
-        "pace"
+        "pacing"
     }
 
     fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
@@ -177,7 +179,7 @@ impl Invariant for Pace {
                 Ok(())
             }
             Seen::Idle { unexplained, .. } if !unexplained.is_empty() => {
-                Err(format!("nothing goes on, and nobody can say why {unexplained:?} is not at its goal"))
+                Err(format!("the planner is idle, but these are not at their goal and have no hold: {unexplained:?}"))
             }
             _ => Ok(()),
         }

@@ -1,11 +1,10 @@
-//! The planner takes what is dirty, not the whole fleet. When it has nothing to propose, planning
-//! every bundle anew proposes nothing either. What it plans for are clusters that there are.
+//! Checks that incremental planning misses nothing: when the planner is idle, planning every bundle from scratch
+//! proposes nothing either. Also checks that goals refer only to existing clusters.
 
 use hub_core::state::Fleet;
 
 use super::{Context, Invariant, Seen};
 
-/// Compares the incremental plan with the full one, and goals with the clusters.
 #[derive(Debug, Default)]
 pub struct Planner;
 
@@ -17,7 +16,7 @@ impl Invariant for Planner {
     fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {
         match seen {
             Seen::Idle { everything, .. } if !everything.groups.is_empty() => {
-                Err(format!("nothing was proposed, and a plan of everything gives {:?}", everything.groups))
+                Err(format!("the incremental planner is idle, but a full plan proposes {:?}", everything.groups))
             }
             Seen::Applied { before, after, .. } if before.clusters.len() > after.clusters.len() => {
                 wants_nobody_gone(after)
@@ -31,7 +30,7 @@ fn wants_nobody_gone(fleet: &Fleet) -> Result<(), String> {
     for (name, bundle) in &fleet.bundles {
         let wanted = bundle.goal.keys().chain(bundle.next.iter().flat_map(|next| next.goal.keys()));
         if let Some(gone) = wanted.into_iter().find(|cluster| fleet.by_number(**cluster).is_none()) {
-            return Err(format!("{name} is wanted in cluster {gone}, which has left"));
+            return Err(format!("{name} has a goal for cluster {gone}, which has left the fleet"));
         }
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! A hub that came back from an older state changes nothing in any cluster until an operator lets it go on: what it says
-//! of assignments until then is what the cluster holds, under its new fence.
+//! Checks that a hub restored from a backup changes no cluster until an operator resumes it. Until then, its deltas
+//! only repeat the cluster's existing assignments under the new fence.
 
 use std::collections::BTreeSet;
 
@@ -9,11 +9,10 @@ use proto_model::delta::ToSpoke;
 
 use super::{Context, Invariant, Seen};
 
-/// Knows whether the hub is held.
 #[derive(Debug, Default)]
 pub struct Recovery {
     is_held: bool,
-    /// Clusters that somebody lets go meanwhile: they are told so.
+    /// Clusters that are leaving the fleet, which may receive changes during recovery.
     leaving: BTreeSet<String>,
 }
 
@@ -38,7 +37,7 @@ impl Invariant for Recovery {
                 if self.leaving.contains(*cluster) {
                     return Ok(());
                 }
-                // What a spoke has lost of it is sent again, and a removal may come to its end.
+                // The hub may resend entries that a spoke lost, and may complete a removal.
                 let roots = context.ledgers.get(*cluster).map(|ledger| &*ledger.roots).unwrap_or_default();
                 let had = |name: &String| roots.iter().rev().find_map(|root| root.entries.get(name));
                 let is_other = |(name, entry): &(&String, &Entry)| had(name).is_some_and(|had| had != *entry);
@@ -46,7 +45,9 @@ impl Invariant for Recovery {
                 let runs = |name: &&String| matches!(had(name), Some(Entry::Run(_)));
                 let gone: Vec<&String> = delta.forget.iter().filter(runs).collect();
                 if !other.is_empty() || !gone.is_empty() {
-                    return Err(format!("{cluster} is told to change {other:?} and to forget {gone:?}"));
+                    return Err(format!(
+                        "during recovery, the hub told {cluster} to change {other:?} and to forget {gone:?}"
+                    ));
                 }
             }
             _ => {}

@@ -1,9 +1,8 @@
-//! Rule 3: Fleet depends only on the log. A hub that begins again, from a snapshot or from the
-//! first entry, has the same Fleet as before.
+//! Rule 3: Fleet depends only on the log. A replica that restarts, from a snapshot or from the first entry, rebuilds
+//! the same Fleet.
 
 use super::{Context, Invariant, Seen};
 
-/// Compares the Fleet before and after a restart.
 #[derive(Debug, Default)]
 pub struct Replay;
 
@@ -14,9 +13,10 @@ impl Invariant for Replay {
 
     fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {
         match seen {
-            Seen::Replayed { before, after } if before != after => {
-                Err(format!("the log gives another Fleet: revision {} was {}", after.revision, before.revision))
-            }
+            Seen::Replayed { before, after } if before != after => Err(format!(
+                "replaying the log produced a different Fleet, at revision {}; the committed revision is {}",
+                after.revision, before.revision
+            )),
             _ => Ok(()),
         }
     }

@@ -1,5 +1,5 @@
-//! What an operator suspended at the hub is not moved there, and not touched in its cluster once the spoke has stored it:
-//! until it ends, or the hub says something else. What was suspended at the cluster is not touched there either.
+//! Checks suspensions. The hub does not reassign a suspended bundle, and a spoke does not write its objects from the
+//! time it stores the suspension until the suspension expires or is lifted. The same applies to local suspensions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,49 +16,48 @@ use super::{Context, Invariant, Seen, bundle_of};
 use crate::history::Root;
 use crate::world::BEGINNING_UNIX_MILLIS;
 
-/// The names of suspensions, by scope.
+/// Suspension ids, by scope.
 type Names = BTreeMap<String, u64>;
 
-/// What was said last, and not stored yet.
 #[derive(Debug, Default)]
 pub struct Suspended {
-    /// What each cluster was told and has not stored yet, in order: its spoke may have heard any of it.
+    /// By cluster: the updates sent but not yet stored, in order. The spoke may have received any of them.
     told: BTreeMap<String, Vec<Names>>,
-    /// What each was told last.
+    /// By cluster: the last update sent.
     last: BTreeMap<String, Names>,
-    /// What each has stored.
+    /// By cluster: the last update stored.
     stored: BTreeMap<String, Names>,
-    /// Clusters where somebody ended a suspension that their ledger may still have.
+    /// Clusters whose ledger may still contain a local suspension that an operator has ended.
     resumed: BTreeSet<String>,
 }
 
 impl Suspended {
-    /// Whether a bundle is suspended for sure.
+    /// Whether the spoke certainly knows that a bundle is suspended.
     fn is_suspended(&self, cluster: &str, bundle: &str, context: &Context<'_>) -> bool {
         let Some(ledger) = context.ledgers.get(cluster) else { return false };
         let now = BEGINNING_UNIX_MILLIS + context.now_millis;
-        let lasts = |one: &Suspension| one.until_unix_millis > now;
-        let has = |all: &Suspensions| [bundle, CLUSTER].iter().any(|scope| all.get(*scope).is_some_and(lasts));
+        let is_active = |one: &Suspension| one.until_unix_millis > now;
+        let has = |all: &Suspensions| [bundle, CLUSTER].iter().any(|scope| all.get(*scope).is_some_and(is_active));
         let is_sure = self.told.get(cluster).is_none_or(Vec::is_empty);
         let is_at_hub = is_sure && ledger.last().is_some_and(|root| has(&root.suspensions));
         let current = ledger.current();
-        let is_here = !self.resumed.contains(cluster)
+        let is_local = !self.resumed.contains(cluster)
             && !current.is_empty()
             && current.iter().all(|root| has(&root.suspensions_here));
-        is_at_hub || is_here
+        is_at_hub || is_local
     }
 
-    /// What is stored as it was before says nothing of what was told meanwhile, and neither does what is `left` of that
-    /// when the time of the others is over.
-    fn store(&mut self, cluster: &str, names: Names, left: Option<Names>) {
+    /// Records a stored set of suspensions. It acknowledges no pending update if it is unchanged, or if it equals
+    /// `unexpired`, the previous set without its expired members.
+    fn store(&mut self, cluster: &str, names: Names, unexpired: Option<Names>) {
         if self.stored.get(cluster) == Some(&names) {
             return;
         }
-        let told = self.told.entry(cluster.to_owned()).or_default();
-        if left.as_ref() != Some(&names)
-            && let Some(at) = told.iter().position(|one| *one == names)
+        let pending = self.told.entry(cluster.to_owned()).or_default();
+        if unexpired.as_ref() != Some(&names)
+            && let Some(at) = pending.iter().position(|one| *one == names)
         {
-            told.drain(..=at);
+            pending.drain(..=at);
         }
         self.stored.insert(cluster.to_owned(), names);
     }
@@ -75,7 +74,7 @@ impl Suspended {
             _ => return Ok(()),
         };
         if !bundles.is_empty() && bundles.iter().all(|bundle| self.is_suspended(cluster, bundle, context)) {
-            return Err(format!("{cluster} asks for {op:?}, though {bundles:?} is suspended"));
+            return Err(format!("{cluster} sent {op:?} although {bundles:?} is suspended"));
         }
         Ok(())
     }
@@ -94,14 +93,14 @@ impl Invariant for Suspended {
                     for number in &moves.clusters.0 {
                         let name = before.by_number(number).map(|(name, _)| name).unwrap_or_default();
                         if before.suspension(name, &moves.bundle).is_some() {
-                            return Err(format!("{} moves in {name}, where it is suspended", moves.bundle));
+                            return Err(format!("{} was reassigned in {name}, where it is suspended", moves.bundle));
                         }
                     }
                 }
             }
             Seen::Told { cluster, message: ToSpoke::Suspensions(all), .. } => {
                 let names: Names = all.iter().map(|(scope, one)| (scope.clone(), one.id)).collect();
-                // What was said before may still be on its way, whatever the cluster has stored since.
+                // An earlier update may still be in flight, regardless of what the cluster has stored since.
                 let before = self.last.insert((*cluster).to_owned(), names.clone());
                 if before.as_ref().or_else(|| self.stored.get(*cluster)) != Some(&names) {
                     self.told.entry((*cluster).to_owned()).or_default().push(names);
@@ -111,13 +110,13 @@ impl Invariant for Suspended {
                 let now = BEGINNING_UNIX_MILLIS + context.now_millis;
                 let roots = context.ledgers.get(*cluster).map_or(&[][..], |ledger| &ledger.roots);
                 let (last, before) = (roots.last(), roots.iter().rev().nth(1));
-                let names = |root: &Root, lasts: &dyn Fn(&Suspension) -> bool| -> Names {
-                    let all = root.suspensions.iter().filter(|(_, one)| lasts(one));
+                let names = |root: &Root, is_active: &dyn Fn(&Suspension) -> bool| -> Names {
+                    let all = root.suspensions.iter().filter(|(_, one)| is_active(one));
                     all.map(|(name, one)| (name.clone(), one.id)).collect()
                 };
-                let is = last.map(|root| names(root, &|_| true)).unwrap_or_default();
-                let left = before.map(|root| names(root, &|one| one.until_unix_millis > now));
-                self.store(cluster, is, left);
+                let current = last.map(|root| names(root, &|_| true)).unwrap_or_default();
+                let unexpired = before.map(|root| names(root, &|one| one.until_unix_millis > now));
+                self.store(cluster, current, unexpired);
                 if last.is_some_and(|root| root.suspensions_here.is_empty()) {
                     self.resumed.remove(*cluster);
                 }
@@ -128,10 +127,10 @@ impl Invariant for Suspended {
             Seen::Obeyed { cluster, suspended } => {
                 let last = context.ledgers.get(*cluster).and_then(|ledger| ledger.last());
                 let scope = |one: &AtCluster| one.bundle.clone().unwrap_or_else(|| CLUSTER.to_owned());
-                let here: Vec<String> = suspended.iter().filter(|one| !one.at_hub).map(scope).collect();
+                let local: Vec<String> = suspended.iter().filter(|one| !one.at_hub).map(scope).collect();
                 let is_stored = |scope: &String| last.is_some_and(|root| root.suspensions_here.contains_key(scope));
-                if let Some(scope) = here.iter().find(|scope| !is_stored(scope)) {
-                    return Err(format!("{cluster} confirms that {scope} is suspended, which its ledger does not say"));
+                if let Some(scope) = local.iter().find(|scope| !is_stored(scope)) {
+                    return Err(format!("{cluster} confirmed the suspension of {scope}, which is not in its ledger"));
                 }
             }
             Seen::Issued { cluster, op } => return self.issued(cluster, op, context),

@@ -1,4 +1,5 @@
-//! A wave is not left while one of its clusters has new content, whichever rollout brought it, and was never well on it.
+//! Checks that a rollout does not leave a wave while one of its clusters has never been healthy on newly assigned
+//! content, whichever rollout assigned it.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use hub_core::state::{Bundle, Fleet};
 
 use super::{Context, Invariant, Seen, pace};
 
-/// Remembers what clusters were given, and were not well on since.
+/// Tracks the assignments on which a cluster has not yet been healthy.
 #[derive(Debug, Default)]
 pub struct Tried {
     open: BTreeMap<(String, u32), Pair>,
@@ -26,8 +27,8 @@ impl Tried {
             if pair.is_some_and(|pair| has(fleet, bundle, cluster, pair)) && !bundle.is_settled(cluster) {
                 let Rollout { number, at, moved, late, .. } = rollout;
                 return Err(format!(
-                    "rollout {number} of {name} leaves {at:?}, and cluster {cluster} was never well on it; {moved:?} moved, \
-                     {late:?} late, {:?} untried",
+                    "rollout {number} of {name} left {at:?}, but cluster {cluster} was never healthy on its \
+                         release; moved {moved:?}, late {late:?}, unproven {:?}",
                     bundle.untried
                 ));
             }
@@ -49,18 +50,19 @@ impl Tried {
     }
 
     fn note(&mut self, moves: &BundleMoves, before: &Fleet, after: &Fleet) {
-        let (Some(was), Some(is)) = (before.bundles.get(&moves.bundle), after.bundles.get(&moves.bundle)) else {
+        let (Some(previous), Some(current)) = (before.bundles.get(&moves.bundle), after.bundles.get(&moves.bundle))
+        else {
             return;
         };
-        let Some(mut rollout) = was.rollout.as_deref().cloned() else { return };
+        let Some(mut rollout) = previous.rollout.as_deref().cloned() else { return };
         pace::take(&mut rollout, moves, after.clock_millis);
         if moves.steps.contains(&Step::End) && !rollout.is_back {
-            // What it put up with counts no more.
+            // Failures that a finished rollout tolerated no longer count.
             self.open.retain(|(name, _), _| *name != moves.bundle);
         }
         if rollout.state == State::Running && !pace::is_hasty(&rollout) {
             let given = moves.clusters.0.iter();
-            let given = given.filter_map(|one| Some(((moves.bundle.clone(), one), after.assigned(is, one)?)));
+            let given = given.filter_map(|one| Some(((moves.bundle.clone(), one), after.assigned(current, one)?)));
             self.open.extend(given);
         }
     }
@@ -68,7 +70,7 @@ impl Tried {
 
 impl Invariant for Tried {
     fn name(&self) -> &'static str {
-        "tried"
+        "unproven"
     }
 
     fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {

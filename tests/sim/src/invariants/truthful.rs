@@ -1,5 +1,5 @@
-//! Rule 6, at the other end: a spoke says Applied only when the last thing that was applied to each
-//! object of the bundle is what is assigned.
+//! Rule 6, on the spoke: a spoke reports Applied only when the last apply of each object in the bundle matches the
+//! assignment.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use spoke_core::port::{Op, Outcome};
 use super::{Context, Invariant, Seen, bundle_of};
 use crate::bodies::payload;
 
-/// Remembers what was last applied to each object, by cluster and bundle.
+/// Tracks the last applied content of each object, by cluster and bundle.
 #[derive(Debug, Default)]
 pub struct Truthful {
     applied: BTreeMap<(String, String), BTreeMap<Identity, String>>,
@@ -18,7 +18,7 @@ pub struct Truthful {
 
 impl Invariant for Truthful {
     fn name(&self) -> &'static str {
-        "truthful"
+        "applied_reports"
     }
 
     fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
@@ -29,8 +29,8 @@ impl Invariant for Truthful {
                 outcome: Outcome::Applied(_),
             } => {
                 let Ok(identity) = object::identity(manifest) else { return Ok(()) };
-                let place = ((*cluster).to_owned(), bundle_of(manager).to_owned());
-                self.applied.entry(place).or_default().insert(identity, payload(manifest));
+                let key = ((*cluster).to_owned(), bundle_of(manager).to_owned());
+                self.applied.entry(key).or_default().insert(identity, payload(manifest));
                 Ok(())
             }
             Seen::Said { cluster, message: ToHub::Report(report) } if report.sync == Sync::Applied => {
@@ -38,36 +38,35 @@ impl Invariant for Truthful {
                 let ledger = context.ledger(cluster)?;
                 let run = ledger.current().iter().find_map(|root| {
                     let all = crate::history::expected(context.bodies, root.entries.get(&report.bundle))?;
-                    let is_it = matches!(
+                    let is_reported = matches!(
                         root.entries.get(&report.bundle),
                         Some(proto_model::assign::Entry::Run(run))
                             if run.variant == variant && run.variables.digest() == report.variables
                     );
-                    is_it.then_some(all)
+                    is_reported.then_some(all)
                 });
                 let Some(run) = run else {
                     return Err(format!(
-                        "{cluster} says that {} is Applied at variant {variant:?}, which its ledger \
-                         does not name",
+                        "{cluster} reported {} as Applied at variant {variant:?}, which is not in its ledger",
                         report.bundle
                     ));
                 };
-                let place = ((*cluster).to_owned(), report.bundle.clone());
-                let applied = self.applied.get(&place);
+                let key = ((*cluster).to_owned(), report.bundle.clone());
+                let applied = self.applied.get(&key);
                 for (identity, wanted) in &*run {
                     let last = applied.and_then(|all| all.get(identity));
-                    // What is made once is as it was made, or as somebody else made it.
+                    // A create-only object keeps its original content, which may come from another client.
                     if last != Some(&wanted.text) && !wanted.is_made_once {
                         return Err(format!(
-                            "{cluster} says that {} is Applied, and {identity} was last applied as \
-                             {last:?}, not as {}",
+                            "{cluster} reported {} as Applied, but {identity} was last applied as {last:?}, \
+                                 not as {}",
                             report.bundle, wanted.text
                         ));
                     }
                 }
                 Ok(())
             }
-            // Another cluster stands there now.
+            // The cluster was replaced.
             Seen::Forgotten { .. } => Ok(()),
             _ => Ok(()),
         }

@@ -1,4 +1,4 @@
-//! A cluster is given the goal once its wave has come, and somebody has agreed to it where the wave asks for that.
+//! Checks that a cluster is assigned the goal only once its wave has started and has any approval it requires.
 
 use hub_core::planner::places;
 use hub_core::state::command::{BundleMoves, Command, Entry};
@@ -7,11 +7,11 @@ use hub_core::state::{Bundle, Fleet};
 
 use super::{Context, Invariant, Seen, pace};
 
-/// Looks at every move.
 #[derive(Debug, Default)]
 pub struct Waves;
 
-/// Nobody is asked any more once a wave is behind: whoever still lacks the goal there would get it without a word.
+/// Whether the current wave still needs approval. Passed waves are never approved, so leaving it would give its
+/// remaining clusters the goal without approval.
 fn is_left_unasked(bundle: &Bundle, rollout: &Rollout) -> bool {
     let lacks = |cluster: u32| !bundle.has_goal(cluster) && !rollout.skipped.contains(cluster);
     rollout.is_asked() && rollout.members.0.iter().any(lacks)
@@ -23,14 +23,14 @@ fn moved(moves: &BundleMoves, entry: &Entry, before: &Fleet, after: &Fleet) -> R
     let Some(mut rollout) = bundle.rollout.as_deref().cloned() else { return Ok(()) };
     for step in &moves.steps {
         if matches!(step, Step::Enter(..) | Step::End) && is_left_unasked(bundle, &rollout) {
-            return Err(format!("{name} leaves {:?}, and nobody has agreed to that", rollout.at));
+            return Err(format!("the rollout of {name} left {:?} without approval", rollout.at));
         }
         rollout.take(step, after.clock_millis);
     }
     if given.is_empty() {
         return Ok(());
     }
-    // Who goes along with another bundle may come before its turn, and not before somebody's word.
+    // A cluster that moves jointly with another bundle may move before its wave, but not before approval.
     let together = pace::together(entry, moves);
     for (place, members) in places(before, bundle, &rollout.policy) {
         let given = members & &given;
@@ -38,10 +38,13 @@ fn moved(moves: &BundleMoves, entry: &Entry, before: &Fleet, after: &Fleet) -> R
             continue;
         }
         if rollout.at.as_ref() != Some(&place) && !given.is_subset(&together) {
-            return Err(format!("{name} is given to {given:?} of {place:?}, and its rollout is at {:?}", rollout.at));
+            return Err(format!(
+                "{name} was assigned to {given:?} of {place:?} while its rollout is at {:?}",
+                rollout.at
+            ));
         }
         if rollout.waits_for_word(&place) && !given.is_subset(&pace::taken_along(entry, moves, bundle)) {
-            return Err(format!("{name} is given to {given:?} of {place:?}, and nobody has agreed to that"));
+            return Err(format!("{name} was assigned to {given:?} of {place:?} without approval"));
         }
     }
     Ok(())

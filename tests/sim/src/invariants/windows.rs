@@ -1,4 +1,4 @@
-//! Nothing is given to a cluster while the windows of its wave are closed.
+//! Checks that nothing is assigned to a cluster while the windows of its wave are closed.
 
 use hub_core::planner::places;
 use hub_core::source::catalog::spec::{Window, Windows};
@@ -11,14 +11,14 @@ use super::{Context, Invariant, Seen, pace};
 use crate::world::BEGINNING_UNIX_MILLIS;
 use crate::world::lookout::maintenance;
 
-/// How long a move may be planned before it is in the log, behind another entry.
+/// The longest time between planning a move and committing it, when it is queued behind another entry.
 const PLANNED_MILLIS: u64 = 5_000;
 
-/// Looks at every move. Clocks of the hub jump by whole hours, and the windows are minutes of any hour.
+/// Clock jumps do not affect this check: hub clocks jump by whole hours, and the windows repeat every hour.
 #[derive(Debug, Default)]
 pub struct WindowsKept;
 
-/// Clusters for which other bundles of an entry have windows.
+/// Clusters for which other bundles in the entry have windows.
 fn with_windows(entry: &Entry, moves: &BundleMoves, before: &Fleet) -> RoaringBitmap {
     let mut found = RoaringBitmap::new();
     for command in &entry.commands {
@@ -40,9 +40,9 @@ fn moved(moves: &BundleMoves, entry: &Entry, before: &Fleet, after: &Fleet, now_
     let Some(bundle) = before.bundles.get(&moves.bundle) else { return Ok(()) };
     let Some(mut rollout) = bundle.rollout.as_deref().cloned() else { return Ok(()) };
     pace::take(&mut rollout, moves, after.clock_millis);
-    // Who leaves was told to.
+    // Leaving clusters and removals that follow a transfer are exempt.
     let mut given = pace::given(moves, before) - pace::taken_along(entry, moves, bundle);
-    // Who goes along with another bundle may do so in a window of that one.
+    // A cluster that moves jointly with another bundle may use that bundle's window.
     given -= pace::together(entry, moves) & with_windows(entry, moves, before);
     if given.is_empty() || pace::is_hasty(&rollout) {
         return Ok(());
@@ -54,16 +54,19 @@ fn moved(moves: &BundleMoves, entry: &Entry, before: &Fleet, after: &Fleet, now_
     let maintenance = maintenance(before);
     for (place, members) in places(before, bundle, &rollout.policy) {
         let wave = rollout.policy.waves.get(place.wave as usize);
-        let shut = match wave.and_then(|wave| wave.windows.as_ref()) {
+        let closed = match wave.and_then(|wave| wave.windows.as_ref()) {
             Some(Windows::Own(windows)) if !is_open(windows) => members & &given,
             Some(Windows::Cluster) => {
-                let shut = maintenance.iter().filter(|(windows, _)| !is_open(windows)).map(|(_, clusters)| clusters);
-                shut.fold(RoaringBitmap::new(), |all, clusters| all | clusters) & members & &given
+                let closed = maintenance.iter().filter(|(windows, _)| !is_open(windows)).map(|(_, clusters)| clusters);
+                closed.fold(RoaringBitmap::new(), |all, clusters| all | clusters) & members & &given
             }
             _ => continue,
         };
-        if !shut.is_empty() {
-            return Err(format!("{} is given to {shut:?} of {place:?}, and their windows are closed", moves.bundle));
+        if !closed.is_empty() {
+            return Err(format!(
+                "{} was assigned to {closed:?} of {place:?} while their windows are closed",
+                moves.bundle
+            ));
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Random commits.
+//! Generates random commits to the simulated repository.
 
 use hub_core::source::catalog::{Amount, GuardSpec};
 use proto_model::Wishes;
@@ -13,7 +13,7 @@ const BUNDLES_MAX: u64 = 5;
 const ITEMS_MAX: usize = 9;
 
 impl Repo {
-    /// Somebody commits something; says what.
+    /// Makes a random commit and returns its kind.
     pub(crate) fn commit(&mut self, rng: &mut Rng, counts: &mut Counts) -> Event {
         let before = self.content.clone();
         let event = self.change(rng);
@@ -28,7 +28,7 @@ impl Repo {
         event
     }
 
-    /// A bundle that a commit adds to may not render any more; a later commit mends it.
+    /// Sometimes makes a bundle that gained objects fail to render, until a later commit fixes it.
     fn spoil(&mut self, before: &Content, event: Event, rng: &mut Rng, counts: &mut Counts) {
         self.defective.take_if(|name| !self.content.bundles.contains_key(name) || rng.chance(400));
         let had = |name: &String| before.bundles.get(name).map_or(0, |bundle| bundle.items.len());
@@ -103,19 +103,24 @@ impl Repo {
         }
     }
 
-    fn with_bundle(&mut self, rng: &mut Rng, event: Event, act: impl FnOnce(&mut u64, &mut Bundle, &mut Rng)) -> Event {
+    fn with_bundle(
+        &mut self,
+        rng: &mut Rng,
+        event: Event,
+        change: impl FnOnce(&mut u64, &mut Bundle, &mut Rng),
+    ) -> Event {
         if let Some(name) = self.some_bundle(rng)
             && let Some(bundle) = self.content.bundles.get_mut(&name)
         {
-            act(&mut self.counter, bundle, rng);
+            change(&mut self.counter, bundle, rng);
         }
         event
     }
 
-    fn with_cluster(&mut self, rng: &mut Rng, event: Event, act: impl FnOnce(&mut Self, &str, &mut Rng)) -> Event {
+    fn with_cluster(&mut self, rng: &mut Rng, event: Event, change: impl FnOnce(&mut Self, &str, &mut Rng)) -> Event {
         let names: Vec<String> = self.content.clusters.keys().cloned().collect();
         if let Some(name) = rng.pick(&names) {
-            act(self, name, rng);
+            change(self, name, rng);
         }
         event
     }
@@ -125,8 +130,8 @@ impl Repo {
         rng.pick(&names).cloned()
     }
 
-    fn move_item(&mut self, rng: &mut Rng, is_doubled: bool) -> Event {
-        let event = if is_doubled { Event::ObjectDoubled } else { Event::ObjectMoved };
+    fn move_item(&mut self, rng: &mut Rng, is_duplicated: bool) -> Event {
+        let event = if is_duplicated { Event::ObjectDoubled } else { Event::ObjectMoved };
         let (Some(from), Some(to)) = (self.some_bundle(rng), self.some_bundle(rng)) else {
             return event;
         };
@@ -135,7 +140,7 @@ impl Repo {
         let keys: Vec<Key> = source.items.keys().filter(movable).cloned().collect();
         let Some(key) = rng.pick(&keys).filter(|_| from != to) else { return event };
         let item = source.items.get(key).copied().unwrap_or_default();
-        if !is_doubled {
+        if !is_duplicated {
             source.items.remove(key);
         }
         if let Some(target) = self.content.bundles.get_mut(&to) {
@@ -144,7 +149,7 @@ impl Repo {
         event
     }
 
-    /// A bundle goes on under another name, and takes over what it had under the old one.
+    /// Renames a bundle. The new bundle takes over the objects of the old one.
     fn rename_bundle(&mut self, rng: &mut Rng) -> Event {
         let to = format!("b{}", rng.below(BUNDLES_MAX));
         if let Some(from) = self.some_bundle(rng)
@@ -233,12 +238,12 @@ fn add_item(counter: &mut u64, bundle: &mut Bundle, rng: &mut Rng) {
     bundle.items.insert(key, item);
 }
 
-/// What an object asks for: mostly nothing.
+/// Random apply and prune options. Most objects get the defaults.
 fn wishes(sort: Sort, rng: &mut Rng) -> Wishes {
     let mut wishes = Wishes::default();
     match (sort, rng.below(100)) {
         (Sort::Namespace | Sort::Definition | Sort::Widget, _) => {}
-        // What is made anew must be free to go.
+        // An object that may be recreated must be deletable, so it gets no prune option.
         (Sort::Deployment, 0..=9) => wishes.replace = Some(Replace::Recreate),
         (Sort::Deployment, 10..=29) => wishes.replace = Some(Replace::Orphan),
         (_, 0..=29) if sort == Sort::Job => {}

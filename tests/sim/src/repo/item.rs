@@ -1,4 +1,4 @@
-//! The objects that bundles are made of.
+//! Builds the manifests of the objects in simulated bundles.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,12 +8,11 @@ use serde_json::{Value as Json, json};
 
 use crate::bodies::{REVISION, SITE};
 
-/// What is in every Secret, and must never be in a word that Drover says.
+/// Appears in every Secret, and must never appear in a Drover message.
 pub(crate) const SECRET_MARKER: &str = "S3CRET";
-/// What is in every ConfigMap, and must never be in a word that Drover says.
+/// Appears in every ConfigMap, and must never appear in a Drover message.
 pub(crate) const CONTENT_MARKER: &str = "C0NTENT";
 
-/// A kind of object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Sort {
     ConfigMap,
@@ -37,7 +36,7 @@ impl Sort {
     }
 }
 
-/// Which object.
+/// Identifies an object within a bundle.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key {
     pub(crate) sort: Sort,
@@ -48,27 +47,27 @@ pub(crate) struct Key {
     pub(crate) is_sharded: bool,
 }
 
-/// What of an object can change.
+/// The content and options of an object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Item {
     pub(crate) revision: u64,
     /// Whether a variable is bound in it.
     pub(crate) binds: bool,
-    /// The author's stage.
+    /// The value of the `drover.dev/order` annotation.
     pub(crate) order: i32,
-    /// What its annotations ask for. They stay as they are for as long as it lives.
+    /// Apply and prune options, fixed for the object's lifetime.
     pub(crate) wishes: Wishes,
-    /// What can't be changed: of a Deployment, a part of its selector.
+    /// Part of a Deployment's selector, which is immutable.
     pub(crate) form: u64,
 }
 
-/// The namespace that asks to be kept, whoever brings it.
+/// The namespace that is annotated to be kept in every bundle that declares it.
 pub(crate) const KEPT_NAMESPACE: &str = "team-2";
 
 impl Item {
     pub(crate) fn manifest(&self, key: &Key, is_b: bool) -> Json {
         let suffix = if is_b { "-b" } else { "" };
-        // Claimants of a shared object apply the same text.
+        // All owners of a shared object apply the same content.
         let revision = if key.sort.is_shared() { "shared".to_owned() } else { format!("{}{suffix}", self.revision) };
         let name = if key.is_sharded { format!("{}-${{shard}}", key.name) } else { key.name.clone() };
         let mut manifest = body(key.sort, &name, &revision);
@@ -97,7 +96,7 @@ impl Item {
 }
 
 impl Item {
-    /// Annotations by which it asks for something.
+    /// The apply and prune annotations.
     fn asked(&self, key: &Key) -> impl Iterator<Item = (&'static str, &'static str)> {
         let prune = match self.wishes.prune {
             _ if key.sort == Sort::Namespace => (key.name == KEPT_NAMESPACE).then_some("keep"),

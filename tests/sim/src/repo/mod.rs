@@ -1,7 +1,7 @@
-//! The model of a Git repository: what it declares at its head, and how a random commit changes it.
+//! A model of a Git repository: the content of its head, and random commits that change it.
 //!
-//! It knows nothing of how Drover renders: bundles are lists of items, and [`Repo::head`] says
-//! which variant and variables every cluster should end up with.
+//! The model is independent of Drover's renderer. Bundles are lists of items, and [`Repo::head`] computes the variant
+//! and variables that each cluster should end up with.
 
 mod commit;
 mod item;
@@ -25,22 +25,20 @@ use item::KEPT_NAMESPACE;
 pub(crate) use item::{CONTENT_MARKER, Item, Key, SECRET_MARKER, Sort};
 pub(crate) use policy::window;
 
-/// Labels of a cluster.
 pub(crate) type Labels = BTreeMap<String, String>;
 
 /// The name of the one source.
 pub(crate) const SOURCE: &str = "main";
 
-/// What the head declares.
+/// The declarations at the head.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Content {
     pub(crate) clusters: BTreeMap<String, Labels>,
     pub(crate) bundles: BTreeMap<String, Bundle>,
-    /// Per cluster: the value that texts bind, and the one that names bind.
+    /// By cluster: the `site` variable, used in content, and the `shard` variable, used in names.
     pub(crate) variables: BTreeMap<String, (u64, u64)>,
 }
 
-/// A bundle.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Bundle {
     pub(crate) items: BTreeMap<Key, Item>,
@@ -50,19 +48,18 @@ pub(crate) struct Bundle {
     pub(crate) guard: GuardSpec,
     /// Whether clusters of tier `b` get a variant of their own.
     pub(crate) is_overridden: bool,
-    /// Whether it takes over what others made.
+    /// Whether it adopts objects that other clients created.
     pub(crate) adopt: Adopt,
-    /// Whether its objects stay when it goes.
+    /// Whether its objects are kept when it is removed.
     pub(crate) orphans: bool,
-    /// Whether it leaves the text of its ConfigMaps alone once they are there.
+    /// Whether it ignores changes to the data of its ConfigMaps.
     pub(crate) ignores: bool,
-    /// How it reaches the clusters; `None`: all at once.
+    /// `None` updates all clusters at once.
     pub(crate) policy: Option<Arc<RolloutPolicySpec>>,
     /// Names of bundles whose objects it takes over.
     pub(crate) replaces: Vec<String>,
 }
 
-/// The repository.
 #[derive(Debug)]
 pub(crate) struct Repo {
     pub(crate) content: Content,
@@ -74,7 +71,7 @@ pub(crate) struct Repo {
     counter: u64,
 }
 
-/// What a cluster may be given, as the hub knows it.
+/// A cluster that can receive assignments.
 pub(crate) struct Member {
     pub(crate) number: u32,
     pub(crate) name: String,
@@ -99,12 +96,10 @@ impl Repo {
         repo
     }
 
-    /// The commit at the head.
     pub(crate) fn commit_id(&self) -> String {
         format!("{:040x}", self.commits)
     }
 
-    /// Which commit it is, as a number.
     pub(crate) fn commit_number(&self) -> u64 {
         self.commits
     }
@@ -115,8 +110,7 @@ impl Repo {
         self.content.bundles.iter().map(|(name, one)| (full(name), guard(one))).collect()
     }
 
-    /// What the head wants of each bundle in each of these clusters. New bodies are put into the
-    /// store.
+    /// Computes the goal of each bundle for these clusters, and stores any new bodies.
     pub(crate) fn head(&self, members: &[Member], bodies: &mut Bodies) -> publish::Head {
         let mut wanted = BTreeMap::new();
         for (name, bundle) in &self.content.bundles {
@@ -152,7 +146,7 @@ impl Repo {
         }
     }
 
-    /// Takes out of a head what the hub can't render, and gives it.
+    /// Removes the bundle that fails to render from `head`, and returns it.
     pub(crate) fn withhold(&self, head: &mut publish::Head) -> Option<(String, publish::Wanted)> {
         let (name, wanted) = head.bundles.remove_entry(&full(self.defective.as_ref()?))?;
         let clusters: RoaringBitmap = wanted.goal.iter().flat_map(|(_, clusters)| clusters).collect();
@@ -174,8 +168,8 @@ impl Repo {
         bodies.add_variables(Variables::from_iter(table))
     }
 
-    /// Takes away what would never settle: objects in namespaces and of kinds that their own
-    /// bundle no longer brings, dependencies on bundles that are not everywhere.
+    /// Removes declarations that could never settle: objects whose namespace or CRD their bundle no longer declares,
+    /// and dependencies on bundles that do not target every cluster.
     fn tidy(&mut self) {
         let everywhere: BTreeSet<String> = self
             .content
@@ -186,13 +180,13 @@ impl Repo {
             .collect();
         let names: BTreeSet<String> = self.content.bundles.keys().cloned().collect();
         for (name, bundle) in &mut self.content.bundles {
-            // What it replaces is declared no more.
+            // A bundle can only replace bundles that are no longer declared.
             bundle.replaces.retain(|one| !names.contains(one));
-            let brought: BTreeSet<String> =
+            let namespaces: BTreeSet<String> =
                 bundle.items.keys().filter(|key| key.sort == Sort::Namespace).map(|key| key.name.clone()).collect();
             let defines = bundle.items.keys().any(|key| key.sort == Sort::Definition);
             bundle.items.retain(|key, _| {
-                (!key.namespace.starts_with("team-") || brought.contains(&key.namespace))
+                (!key.namespace.starts_with("team-") || namespaces.contains(&key.namespace))
                     && (key.sort != Sort::Widget || defines)
             });
             let is_possible = |other: &String| other < name && everywhere.contains(other);
@@ -200,14 +194,14 @@ impl Repo {
         }
     }
 
-    /// ConfigMaps and Secrets that the head declares under one name everywhere, as their bundles have them.
+    /// The manifests of all ConfigMaps and Secrets whose names are the same in every cluster.
     pub(crate) fn plain_objects(&self) -> Vec<Json> {
         let is_plain = |key: &&Key| matches!(key.sort, Sort::ConfigMap | Sort::Secret) && !key.is_sharded;
         let items = self.content.bundles.values().flat_map(|bundle| &bundle.items);
         items.filter(|(key, _)| is_plain(key)).map(|(key, item)| item.manifest(key, false)).collect()
     }
 
-    /// All renders again, and of bundles that name the same identity the last gives way.
+    /// Fixes the render failure, and keeps each duplicated object only in the first bundle that declares it.
     pub(crate) fn mend(&mut self) {
         self.defective = None;
         let mut seen = BTreeSet::new();
@@ -219,7 +213,6 @@ impl Repo {
     }
 }
 
-/// The full name of a bundle.
 pub(crate) fn full(name: &str) -> String {
     format!("{SOURCE}/{name}")
 }
@@ -234,7 +227,7 @@ pub(crate) fn render(bundle: &Bundle, is_b: bool, bodies: &mut Bodies) -> Digest
     }
     let depends_on = bundle.depends_on.iter().map(|name| Dependency { bundle: full(name), until: Until::Installed });
     let text = Ignore { kind: Some("ConfigMap".into()), fields: vec!["/data/text".into()], ..Ignore::default() };
-    let asks = |(key, item): (&Key, &Item)| item.wishes != Wishes::default() || key.name == KEPT_NAMESPACE;
+    let has_policy = |(key, item): (&Key, &Item)| item.wishes != Wishes::default() || key.name == KEPT_NAMESPACE;
     let settings = Settings {
         namespace: Some("shop".into()),
         binds,
@@ -244,7 +237,7 @@ pub(crate) fn render(bundle: &Bundle, is_b: bool, bodies: &mut Bodies) -> Digest
         adopt: bundle.adopt,
         on_removal: if bundle.orphans { OnRemoval::Orphan } else { OnRemoval::Delete },
         replaces: bundle.replaces.iter().map(|name| full(name)).collect(),
-        apply_rules: if bundle.items.iter().any(asks) { BASELINE_APPLY_RULES } else { 0 },
+        apply_rules: if bundle.items.iter().any(has_policy) { BASELINE_APPLY_RULES } else { 0 },
         ..Settings::default()
     };
     let manifests = bundle.items.iter().map(|(key, item)| item.manifest(key, is_b));

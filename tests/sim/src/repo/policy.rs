@@ -1,4 +1,4 @@
-//! Random rollout policies, with times that fit a run.
+//! Generates random rollout policies, with durations short enough for a run.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use hub_core::source::selector::Selector;
 
 use crate::rng::Rng;
 
-/// A policy for some bundles, and none for the others.
+/// A random policy, or none.
 pub(super) fn some(rng: &mut Rng) -> Option<Arc<RolloutPolicySpec>> {
     if rng.chance(400) {
         return None;
@@ -50,7 +50,7 @@ fn windows(rng: &mut Rng) -> Windows {
     }
 }
 
-/// One that opens for a minute.
+/// A window that opens for one minute.
 pub(crate) fn window(schedule: &str) -> Window {
     Window { schedule: schedule.into(), duration: Span::minutes(1), timezone: "UTC".into() }
 }

@@ -1,4 +1,4 @@
-//! Requests at the API server.
+//! Executes a spoke's requests at the simulated API server, and injects request failures.
 
 use proto_model::Identity;
 use spoke_core::Event;
@@ -12,8 +12,8 @@ impl World {
     pub(super) fn arrives(&mut self, cluster: &str, boot: u64, id: u64, op: Op) {
         let Some(site) = self.sites.get(cluster) else { return };
         if site.boot != boot {
-            // Its spoke has died: a request under way may arrive nevertheless, as long as the records are there by which
-            // it can be judged.
+            // The spoke has died. Its in-flight request may still arrive, provided that the ledger records needed to
+            // check it still exist.
             if boot < site.wiped_at || self.rng.chance(500) {
                 return;
             }
@@ -33,15 +33,15 @@ impl World {
             self.disguise_outcome(cluster, outcome)
         };
         let outcome = Box::new(outcome);
-        let answer = Happening::Answers { cluster: cluster.to_owned(), boot, id, outcome };
-        self.soon(1, 15, answer);
+        let response = Happening::Answers { cluster: cluster.to_owned(), boot, id, outcome };
+        self.soon(1, 15, response);
     }
 
     pub(super) fn answers(&mut self, cluster: &str, boot: u64, id: u64, outcome: Outcome) {
         self.step(cluster, boot, Event::Done { id, outcome });
     }
 
-    /// What an API server in trouble answers.
+    /// Sometimes injects an API server error.
     fn refusal(&mut self) -> Option<Failure> {
         if !self.is_rough || !self.rng.chance(self.odds().refusal) {
             return None;
@@ -70,7 +70,7 @@ impl World {
         outcome
     }
 
-    /// Whether anything that the newest ledger says names an object.
+    /// Whether any entry in the newest ledger root declares the object.
     pub(super) fn names(&self, cluster: &str, identity: &Identity) -> bool {
         let last = self.histories.get(cluster).and_then(|history| history.last());
         last.is_some_and(|root| {
@@ -83,5 +83,5 @@ impl World {
 
 pub(super) fn failure(reason: Reason) -> Failure {
     let retry_after_millis = (reason == Reason::Throttled).then_some(1_000);
-    Failure { reason, message: format!("{reason:?}, as the simulation asked for"), retry_after_millis }
+    Failure { reason, message: format!("{reason:?} injected by the simulation"), retry_after_millis }
 }

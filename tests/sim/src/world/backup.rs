@@ -1,4 +1,4 @@
-//! A hub that is lost, and comes back with what it knew some time ago, as from a backup.
+//! Simulates backing up the hub, restoring it, and resynchronizing it with the spokes.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::bug::Bug;
 use crate::counts::{Event, Fault};
 use crate::invariants::Seen;
 
-/// What was once stored stays.
+/// The body store, which survives a restore.
 struct Kept<'a>(&'a Shelf);
 
 impl Bodies for Kept<'_> {
@@ -33,24 +33,23 @@ impl Bodies for Kept<'_> {
 }
 
 impl World {
-    /// Somebody takes a backup.
     pub(super) fn take_backup(&mut self) {
-        // One that was just recovered is no older state of anything.
+        // Do not back up a hub that is still in recovery.
         if self.hub.agreed.recovery.is_none() && !self.hub.agreed.sources.is_empty() {
             self.hub.backup = Some(self.hub.agreed.clone());
             self.see(&Seen::BackedUp);
         }
     }
 
-    /// The hub is lost, and what was in the backup is all that is left of it. Clusters that joined, left or were
-    /// replaced since would need somebody to join them again: that is not what is looked at here.
+    /// Destroys the hub and restores the last backup. Skipped if clusters joined, left or were replaced since the
+    /// backup, because they would need to be enrolled again, which is not simulated.
     pub(super) fn restore_hub(&mut self) {
         let agreed = &self.hub.agreed;
         let Some(backup) = self.hub.backup.take_if(|backup| is_same_fleet(backup, agreed)) else { return };
         let behind = agreed.revision.saturating_sub(backup.revision);
         self.counts.fault(Fault::HubOlder);
         self.kill_hub();
-        self.tell(|| format!("hub: comes back with what it knew {behind} revisions ago"));
+        self.tell(|| format!("hub: restored from a backup that is {behind} revisions old"));
         let before = backup.epoch;
         let mut fleet = backup.recovered(self.hub_unix_millis(0));
         if self.bug == Some(Bug::EpochKept) {
@@ -65,7 +64,7 @@ impl World {
         self.see(&Seen::Recovered);
     }
 
-    /// A spoke says what it holds of one bundle.
+    /// Receives a spoke's assignment of one bundle.
     pub(super) fn hears_part(&mut self, stream: u64, recount: Recount) {
         let replica = self.replica_of(stream);
         let served = self.hub.node_mut(replica).and_then(|node| node.streams.get_mut(&stream));
@@ -74,14 +73,14 @@ impl World {
         }
     }
 
-    /// A spoke has said all that it holds.
+    /// Compares a spoke's complete list of assignments with Fleet, and proposes the differences.
     pub(super) fn hears_all(&mut self, stream: u64) {
         let Some(node) = self.hub.node_mut(self.replica_of(stream)) else { return };
         let Some(served) = node.streams.get_mut(&stream) else { return };
-        let told = std::mem::take(&mut served.told);
+        let recounts = std::mem::take(&mut served.told);
         let cluster = served.cluster.clone();
         let spoke = Spoke { cluster: &cluster, session: served.session.number, generation: served.came_with };
-        let difference = compare(&node.fleet, spoke, told, &Kept(&self.bodies.shelf));
+        let difference = compare(&node.fleet, spoke, recounts, &Kept(&self.bodies.shelf));
         for table in difference.variables {
             match Variables::decode(&table) {
                 Ok(table) => drop(self.bodies.add_variables(table)),
@@ -101,5 +100,5 @@ fn is_same_fleet(backup: &Fleet, now: &Fleet) -> bool {
     };
     let mut clusters = now.clusters.iter();
     backup.clusters.len() == now.clusters.len()
-        && clusters.all(|(name, now)| backup.clusters.get(name).is_some_and(|then| is_same(then, now)))
+        && clusters.all(|(name, now)| backup.clusters.get(name).is_some_and(|backed_up| is_same(backed_up, now)))
 }

@@ -1,4 +1,4 @@
-//! The end of faults, and what follows it.
+//! Controls the phases after fault injection: settling, the quiet period, and the loss of the hub.
 
 use spoke_memory::Script;
 
@@ -6,7 +6,7 @@ use super::World;
 use crate::invariants::Seen;
 
 impl World {
-    /// No more faults from now on; people only put things right.
+    /// Stops injecting faults. From now on, operators only repair the fleet.
     pub fn calm_down(&mut self) {
         self.is_rough = false;
         self.tell(|| "-- faults stop".to_owned());
@@ -16,7 +16,7 @@ impl World {
                 let all: Vec<_> = site.state.identities().cloned().collect();
                 let none: Option<Script> = None;
                 all.into_iter().for_each(|identity| site.state.script(identity, none));
-                // Somebody else's objects are taken away, where they stand in the way.
+                // Remove unowned objects, which could block an apply.
                 let foreign: Vec<_> = site.foreign.keys().chain(&site.unmarked).cloned().collect();
                 let now = super::BEGINNING_UNIX_MILLIS + self.now;
                 for identity in foreign {
@@ -37,27 +37,27 @@ impl World {
         self.calm_hub();
     }
 
-    /// Whether somebody took the marks off any object.
+    /// Whether the owner labels of any object were removed.
     #[must_use]
     pub fn has_unmarked(&self) -> bool {
         self.sites.values().any(|site| !site.unmarked.is_empty())
     }
 
-    /// From now on nothing may be written anywhere, or it may again.
-    pub fn rest(&mut self, is_rest: bool) {
-        let seen = if is_rest { Seen::Rest } else { Seen::RestOver };
-        self.tell(|| format!("-- {seen:?}"));
-        self.see(&seen);
+    /// Starts or ends the quiet period, in which any write is a violation.
+    pub fn rest(&mut self, is_quiet: bool) {
+        let occurrence = if is_quiet { Seen::Rest } else { Seen::RestOver };
+        self.tell(|| format!("-- {occurrence:?}"));
+        self.see(&occurrence);
     }
 
-    /// The hub is gone for good.
+    /// Stops the hub permanently.
     pub fn lose_hub(&mut self) {
-        self.tell(|| "-- the hub is gone for good".to_owned());
+        self.tell(|| "-- the hub is stopped permanently".to_owned());
         self.hub.is_gone = true;
         self.kill_hub();
     }
 
-    /// Somebody meddles in every cluster, and every other spoke is started anew.
+    /// Edits and deletes objects in every cluster, and restarts every second spoke.
     pub fn meddle_everywhere(&mut self) {
         for (number, name) in self.clusters().into_iter().enumerate() {
             if let Some(site) = self.sites.get_mut(&name) {
@@ -73,8 +73,8 @@ impl World {
         }
     }
 
-    /// Reports an invariant as broken that is looked at from outside.
-    pub fn report(&mut self, invariant: &'static str, what: String) {
-        self.broken(invariant, what);
+    /// Records a violation that was detected outside the world.
+    pub fn report(&mut self, invariant: &'static str, message: String) {
+        self.broken(invariant, message);
     }
 }

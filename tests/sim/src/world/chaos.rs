@@ -1,4 +1,4 @@
-//! Faults.
+//! Chooses and injects random faults in streams, spokes, clusters and hub replicas.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::counts::Fault;
 use crate::history::History;
 use crate::invariants::Seen;
 
-/// How likely faults are, in a thousand.
+/// Fault probabilities, per thousand.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Odds {
     pub(super) doubles: u64,
@@ -25,21 +25,21 @@ pub(super) struct Odds {
     pub(super) late_reports: u64,
 }
 
-/// Times that somebody changes one object: a field that is taken back again and again is left alone
-/// by the spoke, which is right, and would never settle.
+/// The limit on external edits of one object. A spoke stops correcting a field that is repeatedly reverted, so more
+/// edits would keep the run from settling.
 const EDITS_MAX: u32 = 2;
 
 impl World {
-    /// A planted bug is looked for where it shows.
+    /// A planted bug raises the probability of the fault that exposes it.
     pub(super) fn odds(&self) -> Odds {
-        let usual =
+        let defaults =
             Odds { doubles: 150, killed_at_effect: 1, refusal: 15, replaced: 20, slow_entry: 30, late_reports: 50 };
         match self.bug {
-            Some(Bug::FenceSkipped) => Odds { doubles: 900, ..usual },
-            Some(Bug::DeleteByName) => Odds { replaced: 300, ..usual },
-            Some(Bug::LateEntry) => Odds { slow_entry: 600, ..usual },
-            Some(Bug::SessionIgnored) => Odds { late_reports: 700, ..usual },
-            _ => usual,
+            Some(Bug::FenceSkipped) => Odds { doubles: 900, ..defaults },
+            Some(Bug::DeleteByName) => Odds { replaced: 300, ..defaults },
+            Some(Bug::LateEntry) => Odds { slow_entry: 600, ..defaults },
+            Some(Bug::SessionIgnored) => Odds { late_reports: 700, ..defaults },
+            _ => defaults,
         }
     }
 
@@ -85,7 +85,7 @@ impl World {
         }
     }
 
-    /// The leader as often as anybody else.
+    /// Picks the leader half of the time, and otherwise any running replica.
     fn some_replica(&mut self) -> Option<usize> {
         let leader = self.hub.leader().filter(|_| self.rng.chance(500));
         leader.or_else(|| self.rng.pick(&self.hub.running()).copied())
@@ -118,7 +118,7 @@ impl World {
     fn hollow_stream(&mut self, cluster: &str) {
         if let Some(stream) = self.stream_of(cluster) {
             self.counts.fault(Fault::HalfOpen);
-            self.tell(|| format!("{cluster}: its stream carries nothing any more"));
+            self.tell(|| format!("{cluster}: its stream is half-open"));
             self.hollow(stream);
         }
     }
@@ -160,7 +160,7 @@ impl World {
         self.after_change(cluster);
     }
 
-    /// Some object of a cluster that bears our mark.
+    /// A random object that Drover owns in a cluster.
     pub(super) fn some_object(&mut self, cluster: &str) -> Option<(Identity, Json)> {
         let site = self.sites.get(cluster)?;
         let is_ours = |identity: &&Identity| site.state.is_owned(identity) && !site.copies.contains(*identity);
@@ -169,7 +169,7 @@ impl World {
         Some((identity.clone(), site.state.object(identity)?))
     }
 
-    /// Whether somebody may still meddle with an object.
+    /// Counts an external edit of an object, and returns whether it is within the limit.
     pub(super) fn may_edit(&mut self, cluster: &str, identity: &Identity) -> bool {
         let Some(site) = self.sites.get_mut(cluster) else { return false };
         let count = site.edits.entry(identity.clone()).or_default();
@@ -190,16 +190,17 @@ impl World {
             && site.state.edit(&identity, "kubectl-edit", change, now).is_ok()
         {
             self.counts.fault(Fault::ForeignEdit);
-            self.tell(|| format!("{cluster}: somebody edits {identity}"));
+            self.tell(|| format!("{cluster}: external edit of {identity}"));
         }
         self.after_change(cluster);
     }
 
     fn take_marks_off(&mut self, cluster: &str) {
         let Some((identity, live)) = self.some_object(cluster) else { return };
-        // Nobody tells when hands may be laid on it again, once it is watched no more: only the round of looks does.
-        let is_hands_off = object::annotation(&live, annotations::RECONCILE).is_some();
-        if identity.kind.is_shared() || is_hands_off || !self.may_edit(cluster, &identity) {
+        // An unlabelled object is not watched, so only a periodic poll would notice that its reconciliation was enabled
+        // again.
+        let is_reconcile_disabled = object::annotation(&live, annotations::RECONCILE).is_some();
+        if identity.kind.is_shared() || is_reconcile_disabled || !self.may_edit(cluster, &identity) {
             return;
         }
         let now = self.unix_millis();
@@ -216,7 +217,7 @@ impl World {
         {
             site.unmarked.insert(identity.clone());
             self.counts.fault(Fault::MarksRemoved);
-            self.tell(|| format!("{cluster}: somebody takes the marks off {identity}"));
+            self.tell(|| format!("{cluster}: owner labels removed from {identity}"));
         }
         self.after_change(cluster);
     }
@@ -231,11 +232,11 @@ impl World {
             self.counts.fault(Fault::ForeignDelete);
             site.state.remove(&identity, now);
         }
-        self.tell(|| format!("{cluster}: somebody deletes {identity}"));
+        self.tell(|| format!("{cluster}: external deletion of {identity}"));
         self.after_change(cluster);
     }
 
-    /// Somebody puts another object in the place of one that is about to be deleted.
+    /// Sometimes replaces an object just before the spoke deletes it.
     pub(super) fn race(&mut self, cluster: &str, op: &Op) {
         let Op::Delete { identity, .. } = op else { return };
         if !self.is_rough || identity.kind.is_shared() || !self.rng.chance(self.odds().replaced) {
@@ -256,11 +257,11 @@ impl World {
         if site.state.create(&live, "kubectl-create", now).is_ok() {
             site.foreign.insert(identity.clone(), at);
             self.counts.fault(Fault::ForeignReplace);
-            self.tell(|| format!("{cluster}: somebody replaces {identity}"));
+            self.tell(|| format!("{cluster}: external replacement of {identity}"));
         }
     }
 
-    /// Somebody copies an object under another name, marks included.
+    /// Copies an object under another name, including its owner labels.
     fn copy_marks(&mut self, cluster: &str) {
         let Some((identity, live)) = self.some_object(cluster) else { return };
         if !identity.kind.is("", "ConfigMap") && !identity.kind.is("", "Secret") {
@@ -284,7 +285,7 @@ impl World {
         {
             site.copies.insert(Identity { name, ..identity.clone() });
             self.counts.fault(Fault::MarksCopied);
-            self.tell(|| format!("{cluster}: somebody copies {identity}"));
+            self.tell(|| format!("{cluster}: external copy of {identity}"));
         }
         self.after_change(cluster);
     }
@@ -311,7 +312,7 @@ impl World {
         self.after_change(cluster);
     }
 
-    /// All records are gone, as when somebody empties the namespace of the spoke.
+    /// Deletes all ledger records, as if the spoke's namespace had been emptied.
     fn lose_ledger(&mut self, cluster: &str) {
         self.kill_spoke(cluster);
         self.counts.fault(Fault::LedgerLost);
@@ -323,20 +324,19 @@ impl World {
         self.forget(cluster);
     }
 
-    /// Nothing is known of a cluster any more: what it has of ours belongs to nobody until it is
-    /// applied again.
+    /// Resets a cluster's ledger history. Its objects are untracked until they are applied again.
     pub(super) fn forget(&mut self, cluster: &str) {
         if let Some(site) = self.sites.get_mut(cluster) {
             site.wiped_at = site.boot;
         }
         self.histories.insert(cluster.to_owned(), History::default());
-        // Whoever remembers no fence can refuse nothing old.
+        // A spoke without a fence cannot reject stale messages, so do not replay any.
         self.late.remove(cluster);
         self.people.suspects.insert(cluster.to_owned());
         self.see(&Seen::Forgotten { cluster });
     }
 
-    /// What is in a cluster may stay there for ever.
+    /// Notes that the cluster may contain objects that no assignment will ever prune.
     pub(super) fn orphan(&mut self, cluster: &str) {
         if let Some(site) = self.sites.get_mut(cluster) {
             site.has_leftovers = true;
@@ -371,16 +371,16 @@ impl World {
         self.soon(500, 6_000, Happening::Leases { cluster, boot, is_held: true });
     }
 
-    /// The cluster was installed anew; nobody has told the hub.
+    /// Reinstalls the cluster without notifying the hub.
     fn reinstall(&mut self, cluster: &str) {
         self.kill_spoke(cluster);
         self.counts.fault(Fault::Reinstalled);
         self.new_cluster(cluster);
     }
 
-    /// Another cluster stands behind the name.
+    /// Replaces the cluster with an empty one of the same name.
     pub(super) fn new_cluster(&mut self, cluster: &str) {
-        self.tell(|| format!("{cluster}: is another cluster now"));
+        self.tell(|| format!("{cluster}: replaced by a new cluster"));
         if let Some(site) = self.sites.get_mut(cluster) {
             site.life += 1;
             site.state = super::site::fresh_state(cluster, site.life);

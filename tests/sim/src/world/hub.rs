@@ -1,7 +1,8 @@
-//! The hub: replicas that agree on a log, of which any may die, fall behind or be cut off at any time.
+//! Simulates the hub's replicas and their shared log. Any replica may die, lag or be partitioned at any time.
 //!
-//! How they agree is openraft's part and proved with real processes. Here an entry is in the log once whoever leads has
-//! proposed it and was not cut off before; what was under way when a leader was lost may be in it or not.
+//! Consensus itself is openraft's job and is tested with real processes. Here, an entry is committed once the leader
+//! has proposed it without being partitioned first. An entry that was in flight when its leader was lost may or may not
+//! be committed.
 
 use std::collections::BTreeMap;
 
@@ -16,62 +17,60 @@ use crate::bug::Bug;
 use crate::counts::{Event, Fault};
 use crate::invariants::Seen;
 
-/// How many replicas there are.
 pub(super) const REPLICAS: usize = 3;
 
-/// What survives, and what runs now.
+/// The hub's durable state and its replicas.
 #[derive(Debug)]
 pub(super) struct Hub {
     log: Vec<Vec<u8>>,
-    /// What the whole log gives.
+    /// The state after all committed entries.
     pub(super) agreed: Fleet,
-    /// Entries that it holds, and its bytes.
+    /// The number of entries in the snapshot, and its bytes.
     snapshot: Option<(usize, Vec<u8>)>,
-    /// What it began with, where it came back from an older state.
+    /// The encoded initial state, if the hub was restored from a backup.
     beginning: Option<Vec<u8>>,
     pub(super) backup: Option<Fleet>,
     replicas: BTreeMap<usize, Replica>,
-    /// Who leads.
     leader: Option<usize>,
-    /// Rises with each leader.
+    /// Increases with each new leader.
     pub(super) term: u64,
     elects: bool,
-    /// Whether it is to stay down.
+    /// Whether the hub is stopped permanently.
     pub(super) is_gone: bool,
 }
 
-/// A machine.
+/// The machine of a replica, which outlives its processes.
 #[derive(Debug, Default)]
 struct Replica {
     boot: u64,
     node: Option<Node>,
-    /// Nothing passes between it and the other replicas.
+    /// Whether it is partitioned from the other replicas.
     is_cut: bool,
-    /// How far the wall clock is off, in milliseconds.
+    /// The offset of its wall clock, in milliseconds.
     clock_off: i64,
 }
 
-/// A process.
+/// A running replica process.
 #[derive(Debug)]
 pub(super) struct Node {
-    /// What it made of the entries that it has applied.
+    /// The state after the entries that this replica has applied.
     pub(super) fleet: Fleet,
-    /// How many these are.
+    /// The number of applied entries.
     pub(super) applied: usize,
-    /// Whether it is about to hear more of them.
+    /// Whether delivery of more entries is scheduled.
     follows: bool,
-    /// What it does as the leader, or as one that has not heard yet that it leads no more.
+    /// Present on the leader, and on a deposed leader that has not noticed yet.
     pub(super) lead: Option<Lead>,
     pub(super) streams: BTreeMap<u64, Served>,
-    /// Reports as they were last told here, by cluster and bundle.
+    /// The latest reports received by this replica, by cluster and bundle.
     pub(super) reports: BTreeMap<String, BTreeMap<String, Report>>,
-    /// The last session of each cluster that was opened here.
+    /// The last session of each cluster that this replica opened.
     pub(super) sessions: BTreeMap<String, SessionId>,
-    /// The last session in which the spoke of a cluster spoke here.
+    /// The last session in which each cluster's spoke sent a message to this replica.
     pub(super) confirmed: BTreeMap<String, SessionId>,
-    /// Reports that Fleet does not show here, by cluster and bundle.
+    /// Reports that this replica's Fleet does not reflect yet, by cluster and bundle.
     pub(super) unseen: BTreeMap<(String, String), Report>,
-    /// Whether it is about to bring them to the leader.
+    /// Whether relaying them to the leader is scheduled.
     pub(super) relays: bool,
 }
 
@@ -116,7 +115,7 @@ impl Hub {
         self.replicas.get_mut(&replica)?.node.as_mut()
     }
 
-    /// Whoever leads, and what it does.
+    /// The leader's process and replica number.
     pub(super) fn leading(&mut self) -> Option<(&mut Node, usize)> {
         let leader = self.leader?;
         Some((self.node_mut(leader)?, leader))
@@ -126,12 +125,12 @@ impl Hub {
         self.leader
     }
 
-    /// Those whose process runs.
+    /// Replicas whose process is running.
     pub(super) fn running(&self) -> Vec<usize> {
         self.replicas.iter().filter(|(_, one)| one.node.is_some()).map(|(replica, _)| *replica).collect()
     }
 
-    /// Those that run and hear each other.
+    /// Running replicas that are not partitioned.
     fn connected(&self) -> Vec<usize> {
         self.running().into_iter().filter(|replica| !self.is_cut(*replica)).collect()
     }
@@ -140,17 +139,17 @@ impl Hub {
         self.replicas.get(&replica).is_some_and(|one| one.is_cut)
     }
 
-    /// How often the process of a replica was started.
+    /// How many times a replica's process has been started.
     pub(super) fn boot(&self, replica: usize) -> u64 {
         self.replicas.get(&replica).map_or(0, |one| one.boot)
     }
 
-    /// The leader, as far as a replica can reach it.
+    /// The leader, if `replica` can reach it.
     pub(super) fn leader_of(&self, replica: usize) -> Option<usize> {
         self.leader.filter(|leader| *leader == replica || !self.is_cut(replica) && !self.is_cut(*leader))
     }
 
-    /// The Fleet that the log gives.
+    /// Rebuilds Fleet from the log.
     fn replay(&self, from_snapshot: bool, entries: usize) -> Result<Fleet, String> {
         let decode = |bytes: &[u8]| Fleet::decode(bytes).map_err(|error| error.to_string());
         let (held, mut fleet) = match (self.snapshot.as_ref().filter(|_| from_snapshot), &self.beginning) {
@@ -160,13 +159,13 @@ impl Hub {
         };
         for bytes in self.log.iter().take(entries).skip(held) {
             let entry = Entry::decode(bytes).map_err(|error| error.to_string())?;
-            // A refused entry changes nothing, now as then.
+            // A rejected entry changes nothing, as when it was first applied.
             let _ = fleet.apply(&entry);
         }
         Ok(fleet)
     }
 
-    /// Everything but this state is lost.
+    /// Replaces all state with a restored Fleet.
     pub(super) fn come_back(&mut self, fleet: Fleet) {
         self.beginning = Some(fleet.encode());
         self.log.clear();
@@ -178,8 +177,8 @@ impl Hub {
 impl World {
     /// The wall clock of a replica.
     pub(super) fn hub_unix_millis(&self, replica: usize) -> u64 {
-        let off = self.hub.replicas.get(&replica).map_or(0, |one| one.clock_off);
-        (BEGINNING_UNIX_MILLIS + self.now).saturating_add_signed(off)
+        let offset = self.hub.replicas.get(&replica).map_or(0, |one| one.clock_off);
+        (BEGINNING_UNIX_MILLIS + self.now).saturating_add_signed(offset)
     }
 
     pub(super) fn start_hub(&mut self) {
@@ -204,7 +203,7 @@ impl World {
         };
         let agreed = self.hub.agreed.clone();
         self.see(&Seen::Replayed { before: &agreed, after: &fleet });
-        self.tell(|| format!("hub {replica}: begins with revision {} from {entries} entries", fleet.revision));
+        self.tell(|| format!("hub {replica}: starts at revision {} after {entries} entries", fleet.revision));
         if let Some(one) = self.hub.replicas.get_mut(&replica) {
             one.boot += 1;
             one.node = Some(Node::new(fleet, entries));
@@ -212,7 +211,7 @@ impl World {
         self.elect();
     }
 
-    /// The process of a replica dies. Where it led, what was on its way into the log may or may not be in it.
+    /// Kills a replica's process. If it was the leader, its in-flight entry may or may not be committed.
     pub(super) fn kill_replica(&mut self, replica: usize) {
         if self.hub.node(replica).is_none() {
             return;
@@ -220,13 +219,13 @@ impl World {
         self.counts.fault(Fault::HubKilled);
         self.tell(|| format!("hub {replica}: killed"));
         self.depose(replica);
-        // Whoever waits for it at another replica hears that it is gone.
+        // Fail the commands that other replicas forwarded to it.
         self.leads_no_more(replica);
         if let Some(one) = self.hub.replicas.get_mut(&replica) {
             one.node = None;
         }
         self.cut_streams_of(replica);
-        // The others may have been too few before.
+        // The remaining replicas may no longer form a quorum.
         self.resign_without_quorum();
         if !self.hub.is_gone {
             self.soon(200, 5_000, Happening::HubBegins { replica });
@@ -237,7 +236,7 @@ impl World {
         (0..REPLICAS).for_each(|replica| self.kill_replica(replica));
     }
 
-    /// A replica and the others do not hear each other for a while.
+    /// Temporarily partitions a replica from the others.
     pub(super) fn cut_off(&mut self, replica: usize) {
         let Some(one) = self.hub.replicas.get_mut(&replica).filter(|one| one.node.is_some() && !one.is_cut) else {
             return;
@@ -245,7 +244,7 @@ impl World {
         one.is_cut = true;
         let boot = one.boot;
         self.counts.fault(Fault::ReplicaCutOff);
-        self.tell(|| format!("hub {replica}: is cut off from the others"));
+        self.tell(|| format!("hub {replica}: partitioned from the other replicas"));
         self.depose(replica);
         self.resign_without_quorum();
         self.soon(500, 15_000, Happening::Heals { replica });
@@ -257,8 +256,8 @@ impl World {
         if !std::mem::take(&mut one.is_cut) {
             return;
         }
-        self.tell(|| format!("hub {replica}: hears the others again"));
-        // It wanted to lead meanwhile, and comes back with a later term: there is no vote that only asks.
+        self.tell(|| format!("hub {replica}: partition healed"));
+        // It stood for election while partitioned and returns with a higher term, because there is no pre-vote.
         if let Some(leader) = self.hub.leader.filter(|_| self.rng.chance(500)) {
             self.depose(leader);
         }
@@ -266,21 +265,21 @@ impl World {
         self.follow_soon(replica);
     }
 
-    /// Spokes leave a replica that has heard no leader for a while.
+    /// Redirects the spokes of a replica that has been without a leader for a while.
     pub(super) fn forsakes(&mut self, replica: usize, boot: u64) {
         if self.hub.is_cut(replica) && self.hub.boot(replica) == boot {
             self.send_elsewhere(replica);
         }
     }
 
-    /// A leader that does not reach half of the others leads no more.
+    /// Deposes a leader that cannot reach a majority.
     fn resign_without_quorum(&mut self) {
         if let Some(leader) = self.hub.leader.filter(|_| self.hub.connected().len() * 2 <= REPLICAS) {
             self.depose(leader);
         }
     }
 
-    /// Where a replica leads, it does so no more, and will hear of it.
+    /// Ends a replica's leadership, if it is the leader. The replica notices later.
     pub(super) fn depose(&mut self, replica: usize) {
         if self.hub.leader != Some(replica) {
             return;
@@ -288,8 +287,8 @@ impl World {
         self.hub.leader = None;
         self.counts.fault(Fault::LeaderLost);
         let lead = self.hub.node(replica).and_then(|node| node.lead.as_ref());
-        let under_way = lead.and_then(|lead| lead.under_way.clone());
-        match under_way {
+        let in_flight = lead.and_then(|lead| lead.under_way.clone());
+        match in_flight {
             Some(bytes) if self.rng.chance(500) => {
                 self.counts.fault(Fault::EntryKept);
                 self.agree(bytes);
@@ -307,7 +306,7 @@ impl World {
         self.elect();
     }
 
-    /// Those who hear each other are about to choose a leader, where none leads.
+    /// Schedules an election if there is a quorum but no leader.
     fn elect(&mut self) {
         let is_possible = self.hub.leader.is_none() && self.hub.connected().len() * 2 > REPLICAS;
         if is_possible && !self.hub.is_gone && !std::mem::replace(&mut self.hub.elects, true) {
@@ -317,20 +316,20 @@ impl World {
 
     pub(super) fn elects(&mut self) {
         self.hub.elects = false;
-        let able = self.hub.connected();
-        if self.hub.leader.is_some() || able.len() * 2 <= REPLICAS {
+        let candidates = self.hub.connected();
+        if self.hub.leader.is_some() || candidates.len() * 2 <= REPLICAS {
             return;
         }
-        let Some(leader) = self.rng.pick(&able).copied() else { return };
+        let Some(leader) = self.rng.pick(&candidates).copied() else { return };
         self.hub.leader = Some(leader);
         self.hub.term += 1;
-        self.tell(|| format!("hub {leader}: leads"));
+        self.tell(|| format!("hub {leader}: elected leader"));
         self.catch_up(leader);
         self.begin_to_lead(leader);
-        able.into_iter().filter(|other| *other != leader).for_each(|other| self.relay_soon(other));
+        candidates.into_iter().filter(|other| *other != leader).for_each(|other| self.relay_soon(other));
     }
 
-    /// An entry is in the log: more than half of the replicas have it.
+    /// Commits an entry, as if a majority of replicas had stored it.
     pub(super) fn agree(&mut self, bytes: Vec<u8>) -> Option<(Entry, Result<Vec<Answer>, Refused>)> {
         let entry = match Entry::decode(&bytes) {
             Ok(entry) => entry,
@@ -359,7 +358,7 @@ impl World {
         Some((entry, applied))
     }
 
-    /// A replica is about to hear what was agreed on.
+    /// Schedules the delivery of committed entries to a follower.
     fn follow_soon(&mut self, replica: usize) {
         let (entries, boot) = (self.hub.log.len(), self.hub.boot(replica));
         if self.hub.is_cut(replica) || self.hub.leader == Some(replica) {
@@ -392,7 +391,8 @@ impl World {
         }
     }
 
-    /// What all replicas make of the same entries is the same: each that begins anew is held against it.
+    /// Copies the committed state instead of applying entries. The `replay` invariant checks at each restart that both
+    /// give the same result.
     pub(super) fn catch_up(&mut self, replica: usize) {
         let (fleet, entries) = (self.hub.agreed.clone(), self.hub.log.len());
         if let Some(node) = self.hub.node_mut(replica) {
@@ -400,14 +400,14 @@ impl World {
         }
     }
 
-    /// Some replica takes a snapshot of what it has applied.
+    /// Takes a snapshot on a random replica.
     pub(super) fn take_snapshot(&mut self) {
         if let Some(node) = self.rng.pick(&self.hub.running()).and_then(|replica| self.hub.node(*replica)) {
             self.hub.snapshot = Some((node.applied, node.fleet.encode()));
         }
     }
 
-    /// The clock of some replica jumps.
+    /// Moves the wall clock of a random replica.
     pub(super) fn jump_clock(&mut self) {
         self.counts.fault(Fault::ClockJump);
         let hours = i64::try_from(self.rng.below(30)).unwrap_or_default() - 4;
@@ -418,7 +418,7 @@ impl World {
         self.tell(|| format!("hub {replica}: its clock jumps by {hours} h"));
     }
 
-    /// All that is amiss with the replicas ends.
+    /// Heals all partitions and restarts all dead replicas.
     pub(super) fn calm_hub(&mut self) {
         for replica in 0..REPLICAS {
             self.heals(replica);
@@ -428,7 +428,7 @@ impl World {
         }
     }
 
-    /// Replicas that do not show what was agreed on.
+    /// Replicas that have not applied all committed entries.
     #[must_use]
     pub fn behind(&self) -> Vec<usize> {
         let is_behind = |replica: &usize| self.hub.node(*replica).is_none_or(|node| node.applied < self.hub.log.len());

@@ -1,5 +1,5 @@
-//! What the leader does: it reads the repository, and makes one entry after the other. What is asked at another replica
-//! is brought to it, and the answer back.
+//! Simulates the leader: it polls the repository and proposes one entry at a time. Followers forward their commands and
+//! reports to it and receive the results.
 
 use std::collections::VecDeque;
 
@@ -19,23 +19,22 @@ use crate::counts::{Event, Fault};
 use crate::invariants::Seen;
 use crate::repo::{Member, SOURCE};
 
-/// What a leader remembers.
 #[derive(Debug)]
 pub(super) struct Lead {
     term: u64,
     pub(super) waiting: Waiting,
-    /// Who waits for each of the commands that wait, in their order.
+    /// The requester of each queued command, in queue order.
     answers: VecDeque<Option<Asker>>,
     pub(super) under_way: Option<Vec<u8>>,
     turns: bool,
-    /// Commands of a publish that have not taken effect.
+    /// The number of publish commands that are not yet committed.
     publishing: usize,
     pub(super) hearing: Hearing,
-    /// The commit and the revision for which nothing was to be published.
+    /// The commit and revision at which there was nothing to publish.
     published: Option<(u64, u64)>,
 }
 
-/// A stream that waits for what comes of a command.
+/// A stream that is waiting for the result of a command.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Asker {
     pub(super) replica: usize,
@@ -49,7 +48,7 @@ impl Lead {
         self.answers.push_back(None);
     }
 
-    /// A full queue refuses; the request is made again with the next leader.
+    /// Queues an operator request. If the queue is full, the request is repeated with the next leader.
     pub(super) fn operate(&mut self, act: Act) {
         if self.waiting.operate(act) {
             self.answers.push_back(None);
@@ -59,7 +58,7 @@ impl Lead {
 
 impl World {
     pub(super) fn begin_to_lead(&mut self, replica: usize) {
-        // It may have led before, and lost it without hearing so.
+        // It may have been deposed in an earlier term without noticing.
         self.leads_no_more(replica);
         let term = self.hub.term;
         let lead = Lead {
@@ -90,7 +89,7 @@ impl World {
         self.repeat_acts();
     }
 
-    /// A replica hears that it leads no more.
+    /// A replica notices that it is no longer the leader.
     pub(super) fn deposed(&mut self, replica: usize, term: u64) {
         let lead = self.hub.node(replica).and_then(|node| node.lead.as_ref());
         if lead.is_some_and(|lead| lead.term == term) {
@@ -98,7 +97,7 @@ impl World {
         }
     }
 
-    /// Nobody knows what became of what waited at a leader.
+    /// Drops a replica's leader state. The outcome of its queued commands is unknown.
     pub(super) fn leads_no_more(&mut self, replica: usize) {
         let Some(node) = self.hub.node_mut(replica) else { return };
         let Some(lead) = node.lead.take() else { return };
@@ -106,11 +105,11 @@ impl World {
         for report in node.reports.iter().flat_map(|(name, all)| all.values().map(move |one| (name.clone(), one))) {
             node.unseen.insert((report.0, report.1.bundle.clone()), report.1.clone());
         }
-        lead.answers.into_iter().flatten().for_each(|asker| self.answer(replica, asker, None));
+        lead.answers.into_iter().flatten().for_each(|requester| self.answer(replica, requester, None));
         self.relay_soon(replica);
     }
 
-    /// What spokes said to the leader itself stays true, and they say it once.
+    /// Queues the reports that this replica received again, because spokes send each report only once.
     fn hear_again(&mut self, replica: usize) {
         let Some(node) = self.hub.node_mut(replica) else { return };
         let Some(lead) = &mut node.lead else { return };
@@ -122,7 +121,6 @@ impl World {
         }
     }
 
-    /// Something waits for the leader.
     pub(super) fn wake_hub(&mut self) {
         let term = self.hub.term;
         let Some((node, replica)) = self.hub.leading() else { return };
@@ -151,8 +149,8 @@ impl World {
         let Some(node) = self.hub.node_mut(replica) else { return };
         let Some(lead) = &mut node.lead else { return };
         let _ = lead.waiting.mind_clocks(&node.fleet, now, mono);
-        let forgetful = (bug == Some(Bug::UntriedForgotten)).then(|| forgetful(&node.fleet));
-        let known = forgetful.as_ref().unwrap_or(&node.fleet);
+        let without_unproven = (bug == Some(Bug::UntriedForgotten)).then(|| forgetful(&node.fleet));
+        let known = without_unproven.as_ref().unwrap_or(&node.fleet);
         let Some(mut next) = lead.waiting.next(known, &self.bodies.shelf, &guard, now) else {
             let all = node.fleet.bundles.keys();
             let everything = planner::plan(
@@ -163,7 +161,7 @@ impl World {
                 lead.waiting.around(),
                 all,
             );
-            // It is much to look at.
+            // This check is expensive, so it is sampled.
             let unexplained = if self.now.is_multiple_of(8) { self.unexplained(replica) } else { Vec::new() };
             return self.see(&Seen::Idle { everything: &everything, unexplained: &unexplained });
         };
@@ -200,19 +198,19 @@ impl World {
         let (index, Some(lead)) = (node.applied, &mut node.lead) else { return };
         let ended = entry.commands.iter().filter(|one| is_of_publish(one)).count();
         lead.publishing = lead.publishing.saturating_sub(ended);
-        let asked = entry.commands.iter().filter(|one| !one.is_the_leaders()).count();
-        let askers: Vec<Asker> = lead.answers.drain(..asked.min(lead.answers.len())).flatten().collect();
-        let done = applied.is_ok().then_some(index);
+        let requested = entry.commands.iter().filter(|one| !one.is_the_leaders()).count();
+        let requesters: Vec<Asker> = lead.answers.drain(..requested.min(lead.answers.len())).flatten().collect();
+        let entry_index = applied.is_ok().then_some(index);
         match applied {
             Ok(answers) => self.answered(answers),
             Err(refused) => {
-                self.tell(|| format!("hub: refused {}: {refused}", words(&entry)));
-                // Reports that travelled with it are told again.
+                self.tell(|| format!("hub: rejected {}: {refused}", words(&entry)));
+                // Queue the reports that were in the rejected entry again.
                 self.hear_again(replica);
                 self.act_refused(&entry);
             }
         }
-        askers.into_iter().for_each(|asker| self.answer(replica, asker, done));
+        requesters.into_iter().for_each(|requester| self.answer(replica, requester, entry_index));
         self.serve_all(replica);
         self.wake_hub();
     }
@@ -225,7 +223,7 @@ impl World {
         }
     }
 
-    /// An entry that was lost with its leader turns up (with a planted bug only).
+    /// Commits an entry that was lost with its leader (planted bug only).
     pub(super) fn agrees_late(&mut self, bytes: &[u8]) {
         if let Ok(entry) = Entry::decode(bytes) {
             let now = Entry { parent: self.hub.agreed.revision, ..entry };
@@ -233,61 +231,62 @@ impl World {
         }
     }
 
-    /// A stream asks for a command at its replica, which brings it to the leader; without `waits` nobody hears what came
-    /// of it.
+    /// Proposes a command for a stream, through the leader. The stream gets the result only if `waits` is set.
     pub(super) fn ask(&mut self, stream: u64, command: Command, waits: bool) {
         let replica = self.replica_of(stream);
-        let asker = Some(Asker { replica, boot: self.hub.boot(replica), stream }).filter(|_| waits);
+        let requester = Some(Asker { replica, boot: self.hub.boot(replica), stream }).filter(|_| waits);
         if let Some(lead) = self.hub.node_mut(replica).and_then(|node| node.lead.as_mut()) {
             lead.waiting.push(command);
-            lead.answers.push_back(asker);
+            lead.answers.push_back(requester);
             return self.wake_hub();
         }
         let term = self.hub.term;
         if self.hub.leader_of(replica).is_some() {
             self.counts.event(Event::Relayed);
-            return self.soon(1, 25, Happening::Asked { replica, term, command: Box::new(command), asker });
+            return self.soon(1, 25, Happening::Asked { replica, term, command: Box::new(command), asker: requester });
         }
-        if let Some(asker) = asker {
-            self.soon(1_000, 15_000, Happening::Told { asker, done: None });
+        if let Some(requester) = requester {
+            self.soon(1_000, 15_000, Happening::Told { asker: requester, done: None });
         }
     }
 
-    pub(super) fn asked(&mut self, replica: usize, term: u64, command: Command, asker: Option<Asker>) {
+    pub(super) fn asked(&mut self, replica: usize, term: u64, command: Command, requester: Option<Asker>) {
         let lead = self.hub.leading().and_then(|(node, _)| node.lead.as_mut());
         if let Some(lead) = lead.filter(|lead| lead.term == term) {
             lead.waiting.push(command);
-            lead.answers.push_back(asker);
+            lead.answers.push_back(requester);
             return self.wake_hub();
         }
-        if let Some(asker) = asker {
-            self.answer(replica, asker, None);
+        if let Some(requester) = requester {
+            self.answer(replica, requester, None);
         }
     }
 
-    /// What came of a command, from the replica that knows: the entry that carried it, or nothing.
-    fn answer(&mut self, from: usize, asker: Asker, done: Option<usize>) {
-        if from != asker.replica && (self.hub.is_cut(from) || self.hub.is_cut(asker.replica)) {
-            // It is lost.
-            return self.soon(5_000, 15_000, Happening::Told { asker, done: None });
+    /// Sends the result of a command to its requester: the index of its entry, or `None` if it failed or is unknown.
+    fn answer(&mut self, from: usize, requester: Asker, entry_index: Option<usize>) {
+        if from != requester.replica && (self.hub.is_cut(from) || self.hub.is_cut(requester.replica)) {
+            // The response is lost, and the requester times out.
+            return self.soon(5_000, 15_000, Happening::Told { asker: requester, done: None });
         }
-        self.soon(1, 25, Happening::Told { asker, done });
+        self.soon(1, 25, Happening::Told { asker: requester, done: entry_index });
     }
 
-    pub(super) fn told(&mut self, asker: Asker, done: Option<usize>) {
-        if self.hub.boot(asker.replica) != asker.boot {
+    pub(super) fn told(&mut self, requester: Asker, entry_index: Option<usize>) {
+        if self.hub.boot(requester.replica) != requester.boot {
             return;
         }
-        let Some(node) = self.hub.node(asker.replica) else { return };
-        match done {
-            // It shows here first.
-            Some(index) if node.applied < index => self.soon(5, 30, Happening::Told { asker, done }),
-            Some(_) => self.carried_out(asker.stream),
-            None => self.not_carried_out(asker.stream),
+        let Some(node) = self.hub.node(requester.replica) else { return };
+        match entry_index {
+            // Wait until the requester's replica has applied the entry.
+            Some(index) if node.applied < index => {
+                self.soon(5, 30, Happening::Told { asker: requester, done: entry_index })
+            }
+            Some(_) => self.carried_out(requester.stream),
+            None => self.not_carried_out(requester.stream),
         }
     }
 
-    /// A replica is about to bring what its spokes reported to the leader.
+    /// Schedules a follower to relay its spokes' reports to the leader.
     pub(super) fn relay_soon(&mut self, replica: usize) {
         let boot = self.hub.boot(replica);
         let Some(node) = self.hub.node_mut(replica).filter(|node| node.lead.is_none()) else { return };
@@ -296,7 +295,7 @@ impl World {
         }
     }
 
-    /// Holds what spokes said last against Fleet: an older report may have reached the leader after a newer one.
+    /// Compares the latest reports with Fleet, because an older report may have reached the leader after a newer one.
     pub(super) fn look_again(&mut self, replica: usize) {
         let Some(node) = self.hub.node_mut(replica) else { return };
         for (cluster, reports) in &node.reports {
@@ -307,7 +306,7 @@ impl World {
         }
     }
 
-    /// Brings to the leader what Fleet does not show, and again until it does.
+    /// Relays reports to the leader, and repeats until Fleet reflects them.
     pub(super) fn relays(&mut self, replica: usize, boot: u64) {
         if self.hub.boot(replica) != boot {
             return;
@@ -350,7 +349,6 @@ impl World {
         self.wake_hub();
     }
 
-    /// A spoke reported something to its replica.
     pub(super) fn hear_report(&mut self, replica: usize, cluster: &str, report: Report) {
         let Some(node) = self.hub.node_mut(replica) else { return };
         let reports = node.reports.entry(cluster.to_owned()).or_default();
@@ -368,13 +366,13 @@ impl World {
         }
     }
 
-    /// Looks at the repository: what it declares first, then what it wants.
+    /// Polls the repository. Cluster declarations are published first, then bundle goals.
     pub(super) fn hub_polls(&mut self, replica: usize, term: u64) {
         if !self.is_leading(replica, term) {
             return;
         }
         self.soon(800, 1_200, Happening::HubPolls { replica, term });
-        // A suspension may be over, and rollouts wait for time to pass.
+        // Suspensions expire and rollouts advance with time.
         if !self.hub.agreed.suspensions.is_empty() || self.hub.agreed.bundles.values().any(|bundle| bundle.has_news()) {
             self.wake_hub();
         }
@@ -427,7 +425,7 @@ fn no_guard() -> Guard {
     Guard { max_deleted_objects: open, max_emptied_clusters: open, protected_kinds: std::collections::BTreeSet::new() }
 }
 
-/// Clusters to which anything may be assigned.
+/// Clusters that can receive assignments.
 fn members(fleet: &Fleet) -> Vec<Member> {
     let assignable = fleet.clusters.iter().filter(|(_, cluster)| cluster.is_assignable());
     assignable
@@ -436,7 +434,7 @@ fn members(fleet: &Fleet) -> Vec<Member> {
 }
 
 pub(super) fn words(entry: &Entry) -> String {
-    let word = |command: &Command| match command {
+    let describe_command = |command: &Command| match command {
         Command::Move(moves) => format!(
             "Move {} in {:?}, permits {:?}, held {:?}, joins {:?}, steps {:?}",
             moves.bundle, moves.clusters.0, moves.permits, moves.held, moves.joins, moves.steps
@@ -448,5 +446,5 @@ pub(super) fn words(entry: &Entry) -> String {
         }
         other => format!("{other:?}"),
     };
-    entry.commands.iter().map(word).collect::<Vec<_>>().join("; ")
+    entry.commands.iter().map(describe_command).collect::<Vec<_>>().join("; ")
 }

@@ -1,4 +1,5 @@
-//! The world: one hub, a few clusters with their spokes, a network, a repository and people.
+//! The simulated world and its event loop: one hub, a few clusters with their spokes, a network, a repository and
+//! operators.
 
 mod api;
 mod backup;
@@ -40,84 +41,80 @@ use crate::rng::Rng;
 use crate::story::Story;
 pub(crate) use strangers::BY_HAND;
 
-/// Wall time of the beginning of every run, milliseconds since 1970.
+/// The wall clock time at which every run starts.
 pub(crate) const BEGINNING_UNIX_MILLIS: u64 = 1_700_000_000_000;
 
-/// A report on its way to the leader, with its cluster and the session in which it holds.
+/// A report relayed to the leader, with its cluster and session.
 type Relayed = (String, SessionId, Report);
 
-/// What can happen.
+/// An event in the simulation's queue.
 #[derive(Debug)]
 enum Happening {
-    /// A replica of the hub begins.
     HubBegins {
         replica: usize,
     },
-    /// The replicas choose a leader.
     Elects,
-    /// A replica hears that it leads no more.
+    /// A replica notices that it is no longer the leader.
     Deposed {
         replica: usize,
         term: u64,
     },
-    /// A replica hears the others again.
+    /// A replica's partition ends.
     Heals {
         replica: usize,
     },
-    /// The spokes of a replica that hears no leader leave it.
+    /// A replica that is still partitioned redirects its spokes.
     Forsakes {
         replica: usize,
         boot: u64,
     },
-    /// A replica hears what was agreed on.
+    /// A follower receives committed entries.
     Follows {
         replica: usize,
         boot: u64,
     },
-    /// A replica brings what its spokes reported to the leader.
+    /// A follower sends its spokes' reports to the leader.
     Relays {
         replica: usize,
         boot: u64,
     },
-    /// It arrives there.
+    /// Relayed reports reach the leader.
     Relayed {
         term: u64,
         reports: Vec<Relayed>,
     },
-    /// What a stream asked for at another replica arrives at the leader.
+    /// A command forwarded by a follower reaches the leader.
     Asked {
         replica: usize,
         term: u64,
         command: Box<Command>,
         asker: Option<lead::Asker>,
     },
-    /// A stream hears which entry did what it asked for; `None`: nobody knows.
+    /// A stream receives the index of the entry that committed its command, or `None` if the outcome is unknown.
     Told {
         asker: lead::Asker,
         done: Option<usize>,
     },
-    /// The leader looks for something to propose.
+    /// The leader checks for something to propose.
     HubTurns {
         replica: usize,
         term: u64,
     },
-    /// The entry under way is durable.
+    /// The in-flight entry becomes durable.
     Appended {
         replica: usize,
         term: u64,
     },
-    /// An entry that was lost turns up (with a planted bug only).
+    /// A lost entry is committed late (planted bug only).
     AgreesLate {
         bytes: Vec<u8>,
     },
-    /// The leader looks at the repository.
     HubPolls {
         replica: usize,
         term: u64,
     },
-    /// The hub sends again what spokes refused.
+    /// The hub resends deltas that spokes rejected.
     TriesAgain,
-    /// A message arrives at the hub.
     HubGets {
         stream: u64,
         message: Box<ToHub>,
@@ -126,7 +123,6 @@ enum Happening {
     HubLoses {
         stream: u64,
     },
-    /// A message arrives at a spoke.
     SpokeGets {
         stream: u64,
         message: Box<ToSpoke>,
@@ -135,21 +131,19 @@ enum Happening {
     SpokeLoses {
         stream: u64,
     },
-    /// A spoke begins.
     SpokeBegins {
         cluster: String,
         boot: u64,
     },
-    /// A spoke dials the hub.
     Dials {
         cluster: String,
         boot: u64,
     },
-    /// A dialled stream stands.
+    /// A dialled stream is established.
     Stands {
         stream: u64,
     },
-    /// The records of the ledger have been read.
+    /// The ledger records have been read.
     Loaded {
         cluster: String,
         boot: u64,
@@ -160,13 +154,13 @@ enum Happening {
         boot: u64,
         only: BTreeSet<Kind>,
     },
-    /// A write of the ledger comes to its end.
+    /// A ledger write completes.
     Stores {
         cluster: String,
         boot: u64,
         token: u64,
     },
-    /// What was called durable becomes durable (with a planted bug only).
+    /// A write that was acknowledged early becomes durable (planted bug only).
     StoresLate {
         cluster: String,
         boot: u64,
@@ -179,57 +173,54 @@ enum Happening {
         id: u64,
         op: Box<Op>,
     },
-    /// Its answer arrives at the spoke.
+    /// The response arrives at the spoke.
     Answers {
         cluster: String,
         boot: u64,
         id: u64,
         outcome: Box<Outcome>,
     },
-    /// What watches saw arrives at the spoke.
+    /// Watch events arrive at the spoke.
     Observes {
         cluster: String,
         boot: u64,
     },
-    /// The spoke's timer is due.
     Ticks {
         cluster: String,
         boot: u64,
         number: u64,
     },
-    /// The cluster's controllers have something to do.
+    /// The cluster's controllers run.
     Advances {
         cluster: String,
     },
-    /// The Lease comes or goes.
+    /// A spoke acquires or loses the Lease.
     Leases {
         cluster: String,
         boot: u64,
         is_held: bool,
     },
-    /// A fault.
     Chaos,
-    /// The API server of a cluster is back.
+    /// A cluster's API server is reachable again.
     ServerBack {
         cluster: String,
     },
-    /// Workloads of a cluster do as they should.
+    /// A failing workload recovers.
     Unscripts {
         cluster: String,
         identity: Identity,
     },
-    /// The API server of a cluster is in trouble no more.
+    /// A cluster's API server stops rejecting requests.
     Eases {
         cluster: String,
     },
-    /// Nobody asks any more that hands are kept off an object.
+    /// The annotation that disables reconciliation is removed from an object.
     Unannotates {
         cluster: String,
         identity: Identity,
     },
-    /// Somebody commits.
     Commits,
-    /// An operator looks at the fleet.
+    /// An operator inspects the fleet and acts on it.
     Operates,
 }
 
@@ -237,37 +228,36 @@ enum Happening {
 #[derive(Debug)]
 struct Site {
     state: State,
-    /// How often the cluster behind the name was another one.
+    /// How many times the cluster has been replaced under this name.
     life: u64,
     ledger: BTreeMap<String, Vec<u8>>,
-    /// Whether the ledger takes no content.
+    /// Whether the ledger rejects new content.
     is_full: bool,
     spoke: Option<site::Spoke>,
-    /// The other spoke, which lives without the Lease.
+    /// A second spoke that runs without the Lease.
     standby: Option<site::Spoke>,
     boot: u64,
-    /// The first boot whose records are there: requests of earlier ones can be judged by nothing.
+    /// The first boot whose ledger records still exist. Requests from earlier boots cannot be checked.
     wiped_at: u64,
-    /// The key that the spoke enrolled, or would.
+    /// The key that the spoke enrolled with, or will enroll with.
     key: Digest,
     advances_at: Option<u64>,
-    /// Copies that somebody made of our objects, marks included: nobody owns them.
+    /// External copies of Drover's objects. They have owner labels but no owner.
     copies: BTreeSet<Identity>,
-    /// Whether objects of ours were left in it that no assignment will ever let go.
+    /// Whether it may contain Drover objects that no assignment will ever prune.
     has_leftovers: bool,
-    /// Revision of the cluster and durable roots when nothing was left to clear away.
+    /// The cluster revision and number of ledger roots at the last cleanup that found nothing.
     clear_at: Option<(u64, usize)>,
-    /// When somebody else made or replaced an object.
+    /// When another client created or replaced each object.
     foreign: BTreeMap<Identity, u64>,
-    /// When somebody else annotated an object, or changed what may be left alone.
+    /// When another client last annotated each object, or edited a field that its bundle may ignore.
     annotated: BTreeMap<Identity, u64>,
-    /// Objects of which somebody took the marks off.
+    /// Objects whose owner labels were removed.
     unmarked: BTreeSet<Identity>,
-    /// When each of them was last changed by somebody else, so that nobody fights for ever.
+    /// The number of external edits of each object, which is limited so that the run can settle.
     edits: BTreeMap<Identity, u32>,
 }
 
-/// Everything.
 #[derive(Debug)]
 pub struct World {
     now: u64,
@@ -285,7 +275,7 @@ pub struct World {
     histories: BTreeMap<String, History>,
     pub(crate) invariants: Vec<Box<dyn Invariant>>,
     violation: Option<Violation>,
-    /// Whether faults happen and people work.
+    /// Whether faults and random commits are being injected.
     is_rough: bool,
     counts: Counts,
     story: Story,
@@ -298,9 +288,9 @@ impl std::fmt::Debug for dyn Invariant {
 }
 
 impl World {
-    /// A new world; `is_told`: with its story.
+    /// Creates the world for a seed. With `is_traced`, it records a trace.
     #[must_use]
-    pub fn new(seed: u64, bug: Option<Bug>, is_told: bool) -> Self {
+    pub fn new(seed: u64, bug: Option<Bug>, is_traced: bool) -> Self {
         let mut rng = Rng::new(seed);
         let clusters = rng.between(2, 4);
         let repo = Repo::new(&mut rng, clusters);
@@ -320,7 +310,7 @@ impl World {
             violation: None,
             is_rough: true,
             counts: Counts::default(),
-            story: Story::new(is_told),
+            story: Story::new(is_traced),
             repo,
             rng,
         };
@@ -336,21 +326,21 @@ impl World {
         world
     }
 
-    /// Lets everything happen that happens before a time, in milliseconds, unless an invariant breaks.
+    /// Processes events until `end_millis`, or until an invariant is violated.
     pub fn run_until(&mut self, end_millis: u64) {
         while self.violation.is_none()
-            && let Some((at, happening)) = self.queue.pop_before(end_millis)
+            && let Some((at, event)) = self.queue.pop_before(end_millis)
         {
             self.now = self.now.max(at);
-            self.happen(happening);
+            self.happen(event);
         }
         if self.violation.is_none() {
             self.now = self.now.max(end_millis);
         }
     }
 
-    fn happen(&mut self, happening: Happening) {
-        match happening {
+    fn happen(&mut self, event: Happening) {
+        match event {
             Happening::HubBegins { replica } => self.hub_begins(replica),
             Happening::Elects => self.elects(),
             Happening::Deposed { replica, term } => self.deposed(replica, term),
@@ -397,23 +387,23 @@ impl World {
         }
     }
 
-    /// Shows something to the invariants; the first that breaks ends the run.
-    fn see(&mut self, seen: &Seen<'_>) {
+    /// Passes an occurrence to the invariants. The first violation ends the run.
+    fn see(&mut self, occurrence: &Seen<'_>) {
         if self.violation.is_some() {
             return;
         }
         let context = Context { now_millis: self.now, bodies: &self.bodies, ledgers: &self.histories };
         for invariant in &mut self.invariants {
-            if let Err(what) = invariant.see(seen, &context) {
-                self.violation = Some(Violation { invariant: invariant.name(), what, at_millis: self.now });
+            if let Err(message) = invariant.see(occurrence, &context) {
+                self.violation = Some(Violation { invariant: invariant.name(), what: message, at_millis: self.now });
                 return;
             }
         }
     }
 
-    fn broken(&mut self, invariant: &'static str, what: String) {
+    fn broken(&mut self, invariant: &'static str, message: String) {
         if self.violation.is_none() {
-            self.violation = Some(Violation { invariant, what, at_millis: self.now });
+            self.violation = Some(Violation { invariant, what: message, at_millis: self.now });
         }
     }
 
@@ -421,78 +411,73 @@ impl World {
         self.story.tell(self.now, line);
     }
 
-    fn soon(&mut self, first_millis: u64, last_millis: u64, happening: Happening) {
+    fn soon(&mut self, first_millis: u64, last_millis: u64, event: Happening) {
         let wait = self.rng.between(first_millis, last_millis);
-        self.queue.put(self.now + wait, happening);
+        self.queue.put(self.now + wait, event);
     }
 
-    /// Wall time of clusters and spokes.
+    /// The wall clock of clusters and spokes.
     fn unix_millis(&self) -> u64 {
         BEGINNING_UNIX_MILLIS + self.now
     }
 
-    /// What broke, if anything did.
+    /// The first invariant violation, if any.
     #[must_use]
     pub fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
     }
 
-    /// How often everything happened.
     #[must_use]
     pub fn counts(&self) -> &Counts {
         &self.counts
     }
 
-    /// The last of what happened, in words.
+    /// The last lines of the trace.
     #[must_use]
     pub fn story(&self) -> String {
         self.story.text()
     }
 
-    /// The time, in milliseconds.
     #[must_use]
     pub fn now_millis(&self) -> u64 {
         self.now
     }
 
-    /// Fleet, while somebody leads.
+    /// The committed Fleet, while there is a leader.
     #[must_use]
     pub fn fleet(&self) -> Option<&Fleet> {
         self.hub.leader().map(|_| &self.hub.agreed)
     }
 
-    /// The hub's bodies.
     #[must_use]
     pub fn bodies(&self) -> &Bodies {
         &self.bodies
     }
 
-    /// Names of all clusters that ever were.
+    /// The names of all clusters, including those that left.
     #[must_use]
     pub fn clusters(&self) -> Vec<String> {
         self.sites.keys().cloned().collect()
     }
 
-    /// What is in a cluster.
     #[must_use]
     pub fn state(&self, cluster: &str) -> Option<&State> {
         self.sites.get(cluster).map(|site| &site.state)
     }
 
-    /// The ledger of a cluster.
     #[must_use]
     pub fn ledger(&self, cluster: &str) -> Option<&History> {
         self.histories.get(cluster)
     }
 
-    /// Whether somebody took the marks off an object, or made it.
+    /// Whether another client created an object or removed its owner labels.
     #[must_use]
     pub fn is_unmarked(&self, cluster: &str, identity: &Identity) -> bool {
-        let is_it = |site: &Site| site.unmarked.contains(identity) || site.foreign.contains_key(identity);
-        self.sites.get(cluster).is_some_and(is_it)
+        let is_unlabelled = |site: &Site| site.unmarked.contains(identity) || site.foreign.contains_key(identity);
+        self.sites.get(cluster).is_some_and(is_unlabelled)
     }
 
-    /// Whether nobody owns an object although it bears our mark.
+    /// Whether an object is an external copy, with owner labels but no owner.
     #[must_use]
     pub fn is_copy(&self, cluster: &str, identity: &Identity) -> bool {
         self.sites.get(cluster).is_some_and(|site| site.copies.contains(identity))

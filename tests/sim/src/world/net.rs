@@ -1,5 +1,5 @@
-//! The network: streams that keep their order, and lose, delay and double messages only by ending
-//! and beginning anew.
+//! Simulates the streams between spokes and the hub. A stream preserves order but can delay messages and duplicate
+//! reports. Messages are lost when a stream breaks, and may be replayed on the next one.
 
 use proto_model::Digest;
 use proto_model::delta::{ToHub, ToSpoke};
@@ -16,24 +16,24 @@ pub(super) struct Stream {
     /// The replica at the other end.
     replica: usize,
     boot: u64,
-    /// The key of the certificate that it was dialled with.
+    /// The key of the client certificate.
     key: Digest,
     at_spoke: bool,
     at_hub: bool,
-    /// The network is cut: what is under way is lost.
+    /// The connection is broken, and in-flight messages are lost.
     is_cut: bool,
-    /// Nothing passes, and nobody has noticed.
+    /// The connection drops all messages, and neither end has noticed.
     is_hollow: bool,
-    /// When the last message arrives, in each direction.
+    /// The arrival time of the last message in each direction.
     to_spoke_at: u64,
     to_hub_at: u64,
     /// Messages that the spoke has not read.
     unread: usize,
-    /// Until when the spoke reads nothing.
+    /// The spoke reads nothing until this time.
     pub(super) stalled_until: u64,
 }
 
-/// What earlier streams of a cluster carried, newest last: it may turn up again.
+/// Recent messages to a cluster, oldest first, which may be replayed on a later stream.
 #[derive(Debug, Default)]
 pub(super) struct Late {
     to_spoke: Vec<ToSpoke>,
@@ -83,20 +83,22 @@ impl World {
     }
 
     pub(super) fn stands(&mut self, stream: u64) {
-        let Some(one) = self.streams.get(&stream).filter(|one| one.at_spoke && !one.is_cut) else {
+        let Some(connection) = self.streams.get(&stream).filter(|connection| connection.at_spoke && !connection.is_cut)
+        else {
             return;
         };
-        let (cluster, boot) = (one.cluster.clone(), one.boot);
+        let (cluster, boot) = (connection.cluster.clone(), connection.boot);
         self.step(&cluster, boot, Event::Connected);
         self.doubles(&cluster, stream);
     }
 
-    /// What an earlier stream carried arrives on this one, too.
+    /// Sometimes replays messages from an earlier stream on this one.
     fn doubles(&mut self, cluster: &str, stream: u64) {
         if !self.is_rough || !self.rng.chance(self.odds().doubles) {
             return;
         }
-        // Until a spoke has written down that its hub came back, the stream itself is all that tells old from new.
+        // Until a spoke has stored the restored hub's new epoch, only the stream distinguishes old messages from new
+        // ones.
         let agreed = &self.hub.agreed;
         let held = self.histories.get(cluster).and_then(|history| history.last());
         let is_before = held.is_some_and(|root| root.fence.epoch < agreed.epoch);
@@ -116,12 +118,12 @@ impl World {
 
     pub(super) fn send_to_hub(&mut self, stream: u64, message: ToHub) {
         let wait = self.rng.between(1, 25);
-        let Some(one) = self.streams.get_mut(&stream).filter(|one| one.at_spoke) else { return };
-        one.to_hub_at = one.to_hub_at.max(self.now + wait);
-        if one.is_hollow {
+        let Some(connection) = self.streams.get_mut(&stream).filter(|connection| connection.at_spoke) else { return };
+        connection.to_hub_at = connection.to_hub_at.max(self.now + wait);
+        if connection.is_hollow {
             return self.counts.fault(Fault::MessagesLost);
         }
-        let at = one.to_hub_at;
+        let at = connection.to_hub_at;
         if self.is_rough && matches!(message, ToHub::Report(_)) && self.rng.chance(30) {
             self.counts.fault(Fault::Doubled);
             self.queue.put(at, Happening::HubGets { stream, message: Box::new(message.clone()) });
@@ -135,67 +137,66 @@ impl World {
             self.counts.fault(Fault::Delayed);
             wait += self.rng.between(100, 1_500);
         }
-        let Some(one) = self.streams.get_mut(&stream).filter(|one| one.at_hub) else { return };
-        one.to_spoke_at = one.to_spoke_at.max(self.now + wait).max(one.stalled_until);
-        one.unread += 1;
+        let Some(connection) = self.streams.get_mut(&stream).filter(|connection| connection.at_hub) else { return };
+        connection.to_spoke_at = connection.to_spoke_at.max(self.now + wait).max(connection.stalled_until);
+        connection.unread += 1;
         if matches!(message, ToSpoke::Delta(_) | ToSpoke::Variant(_) | ToSpoke::Body(_)) {
-            let late = self.late.entry(one.cluster.clone()).or_default();
+            let late = self.late.entry(connection.cluster.clone()).or_default();
             late.to_spoke.push(message.clone());
             if late.to_spoke.len() > LATE_MAX {
                 late.to_spoke.remove(0);
             }
         }
-        if one.is_hollow {
+        if connection.is_hollow {
             return self.counts.fault(Fault::MessagesLost);
         }
-        self.queue.put(one.to_spoke_at, Happening::SpokeGets { stream, message: Box::new(message) });
+        self.queue.put(connection.to_spoke_at, Happening::SpokeGets { stream, message: Box::new(message) });
     }
 
-    /// Messages that a stream carries and its spoke has not read.
+    /// The number of messages on a stream that its spoke has not read.
     pub(super) fn room(&self, stream: u64) -> usize {
-        self.streams.get(&stream).map_or(usize::MAX, |one| one.unread)
+        self.streams.get(&stream).map_or(usize::MAX, |connection| connection.unread)
     }
 
-    /// The replica that a stream leads to.
     pub(super) fn replica_of(&self, stream: u64) -> usize {
-        self.streams.get(&stream).map_or(usize::MAX, |one| one.replica)
+        self.streams.get(&stream).map_or(usize::MAX, |connection| connection.replica)
     }
 
-    /// The key that a stream was dialled with.
     pub(super) fn key_of(&self, stream: u64) -> Digest {
-        self.streams.get(&stream).map(|one| one.key).unwrap_or_default()
+        self.streams.get(&stream).map(|connection| connection.key).unwrap_or_default()
     }
 
-    /// Whose message arrived at the hub, if it did.
+    /// The sending cluster and its key, or `None` if the message was lost.
     pub(super) fn arrived_at_hub(&mut self, stream: u64) -> Option<(String, Digest)> {
-        let one = self.streams.get(&stream)?;
-        if one.is_cut {
+        let connection = self.streams.get(&stream)?;
+        if connection.is_cut {
             self.counts.fault(Fault::MessagesLost);
             return None;
         }
-        (one.at_hub && self.hub.node(one.replica).is_some()).then(|| (one.cluster.clone(), one.key))
+        (connection.at_hub && self.hub.node(connection.replica).is_some())
+            .then(|| (connection.cluster.clone(), connection.key))
     }
 
     pub(super) fn spoke_gets(&mut self, stream: u64, message: ToSpoke) {
-        let Some(one) = self.streams.get_mut(&stream) else { return };
-        if one.is_cut || !one.at_spoke {
+        let Some(connection) = self.streams.get_mut(&stream) else { return };
+        if connection.is_cut || !connection.at_spoke {
             return self.counts.fault(Fault::MessagesLost);
         }
-        if one.stalled_until > self.now {
-            let at = one.stalled_until;
+        if connection.stalled_until > self.now {
+            let at = connection.stalled_until;
             return self.queue.put(at, Happening::SpokeGets { stream, message: Box::new(message) });
         }
-        one.unread = one.unread.saturating_sub(1);
-        let (cluster, boot) = (one.cluster.clone(), one.boot);
+        connection.unread = connection.unread.saturating_sub(1);
+        let (cluster, boot) = (connection.cluster.clone(), connection.boot);
         self.step(&cluster, boot, Event::Hub(message));
         self.pump(stream);
     }
 
     pub(super) fn spoke_loses(&mut self, stream: u64) {
-        let Some(one) = self.streams.get_mut(&stream).filter(|one| one.at_spoke) else { return };
-        one.at_spoke = false;
-        let (cluster, boot) = (one.cluster.clone(), one.boot);
-        self.tell(|| format!("{cluster}: its stream is gone"));
+        let Some(connection) = self.streams.get_mut(&stream).filter(|connection| connection.at_spoke) else { return };
+        connection.at_spoke = false;
+        let (cluster, boot) = (connection.cluster.clone(), connection.boot);
+        self.tell(|| format!("{cluster}: its stream closed"));
         self.set_stream(&cluster, None);
         self.step(&cluster, boot, Event::Disconnected);
         self.soon(20, 1_500, Happening::Dials { cluster, boot });
@@ -203,64 +204,64 @@ impl World {
     }
 
     pub(super) fn hub_loses(&mut self, stream: u64) {
-        let Some(one) = self.streams.get_mut(&stream).filter(|one| one.at_hub) else { return };
-        one.at_hub = false;
-        if let Some(node) = self.hub.node_mut(one.replica) {
+        let Some(connection) = self.streams.get_mut(&stream).filter(|connection| connection.at_hub) else { return };
+        connection.at_hub = false;
+        if let Some(node) = self.hub.node_mut(connection.replica) {
             node.streams.remove(&stream);
         }
         self.see(&Seen::Ended { stream });
         self.forget_stream(stream);
     }
 
-    /// The spoke ends a stream; what it has sent may still arrive.
+    /// Closes a stream at the spoke. Messages already sent may still arrive.
     pub(super) fn spoke_closes(&mut self, stream: u64) {
-        let Some(one) = self.streams.get_mut(&stream) else { return };
-        one.at_spoke = false;
-        let at = one.to_hub_at.max(self.now) + 1;
+        let Some(connection) = self.streams.get_mut(&stream) else { return };
+        connection.at_spoke = false;
+        let at = connection.to_hub_at.max(self.now) + 1;
         self.queue.put(at, Happening::HubLoses { stream });
     }
 
-    /// The hub ends a stream; what it has sent still arrives.
+    /// Closes a stream at the hub. Messages already sent still arrive.
     pub(super) fn hub_closes(&mut self, stream: u64) {
-        let Some(one) = self.streams.get_mut(&stream).filter(|one| one.at_hub) else { return };
-        one.at_hub = false;
-        let at = one.to_spoke_at.max(self.now) + 1;
-        if let Some(node) = self.hub.node_mut(one.replica) {
+        let Some(connection) = self.streams.get_mut(&stream).filter(|connection| connection.at_hub) else { return };
+        connection.at_hub = false;
+        let at = connection.to_spoke_at.max(self.now) + 1;
+        if let Some(node) = self.hub.node_mut(connection.replica) {
             node.streams.remove(&stream);
         }
         self.queue.put(at, Happening::SpokeLoses { stream });
         self.see(&Seen::Ended { stream });
     }
 
-    /// The network between both ends is cut; they notice in their own time.
+    /// Breaks the connection. Each end notices after a random delay.
     pub(super) fn cut(&mut self, stream: u64) {
-        if let Some(one) = self.streams.get_mut(&stream) {
-            one.is_cut = true;
+        if let Some(connection) = self.streams.get_mut(&stream) {
+            connection.is_cut = true;
             self.soon(1, 2_000, Happening::SpokeLoses { stream });
             self.soon(1, 2_000, Happening::HubLoses { stream });
         }
     }
 
-    /// Nothing passes any more; the pings of both ends fail in the end.
+    /// Drops all messages silently, until the keepalive pings of both ends time out.
     pub(super) fn hollow(&mut self, stream: u64) {
-        if let Some(one) = self.streams.get_mut(&stream) {
-            one.is_hollow = true;
+        if let Some(connection) = self.streams.get_mut(&stream) {
+            connection.is_hollow = true;
             self.soon(10_000, 50_000, Happening::SpokeLoses { stream });
             self.soon(10_000, 50_000, Happening::HubLoses { stream });
         }
     }
 
-    /// The process of a replica is gone, and its ends of all streams with it.
+    /// Closes the streams of a replica whose process died.
     pub(super) fn cut_streams_of(&mut self, replica: usize) {
-        let here = self.streams.iter().filter(|(_, one)| one.replica == replica);
+        let here = self.streams.iter().filter(|(_, connection)| connection.replica == replica);
         let streams: Vec<u64> = here.map(|(stream, _)| *stream).collect();
         for stream in streams {
-            // Where its machine died too, nobody says so.
+            // If its machine died too, the spoke gets no connection reset.
             let is_silent = self.is_rough && self.rng.chance(150);
             let last = if is_silent { 30_000 } else { 200 };
-            if let Some(one) = self.streams.get_mut(&stream) {
-                one.is_cut = true;
-                one.at_hub = false;
+            if let Some(connection) = self.streams.get_mut(&stream) {
+                connection.is_cut = true;
+                connection.at_hub = false;
             }
             self.see(&Seen::Ended { stream });
             self.soon(1, last, Happening::SpokeLoses { stream });
@@ -268,7 +269,7 @@ impl World {
     }
 
     fn forget_stream(&mut self, stream: u64) {
-        if self.streams.get(&stream).is_some_and(|one| !one.at_hub && !one.at_spoke) {
+        if self.streams.get(&stream).is_some_and(|connection| !connection.at_hub && !connection.at_spoke) {
             self.streams.remove(&stream);
         }
     }

@@ -1,4 +1,4 @@
-//! Orders that people give to a spoke itself: they suspend a bundle or the whole cluster for a while, or end that.
+//! Simulates local operator commands to a spoke: suspending or resuming a bundle or the whole cluster.
 
 use spoke_core::Event;
 use spoke_core::ledger::suspension::{CLUSTER, Order};
@@ -9,14 +9,14 @@ use crate::counts::Event as Counted;
 use crate::invariants::Seen;
 
 impl World {
-    /// Somebody tells a spoke to leave something alone, or not to any more.
+    /// Sends a random suspend or resume command to a spoke.
     pub(super) fn order(&mut self, cluster: &str) {
         let last = self.histories.get(cluster).and_then(|history| history.last());
         let Some(root) = last else { return };
         let bundles: Vec<String> = root.entries.keys().cloned().collect();
-        let here: Vec<String> = root.suspensions_here.keys().cloned().collect();
+        let suspended: Vec<String> = root.suspensions_here.keys().cloned().collect();
         let named = |scope: String| (scope != CLUSTER).then_some(scope);
-        let order = match self.rng.pick(&here).cloned().filter(|_| self.rng.chance(400)) {
+        let command = match self.rng.pick(&suspended).cloned().filter(|_| self.rng.chance(400)) {
             Some(scope) => {
                 self.see(&Seen::Resumed { cluster });
                 Order::Resume { bundle: named(scope) }
@@ -30,10 +30,10 @@ impl World {
         let Some(boot) = self.sites.get(cluster).map(|site| site.boot) else { return };
         self.people.orders += 1;
         let id = self.people.orders;
-        self.step(cluster, boot, Event::Order { id, order });
+        self.step(cluster, boot, Event::Order { id, order: command });
     }
 
-    /// What came of an order.
+    /// Handles the result of a local command.
     pub(super) fn obeyed(&mut self, cluster: &str, result: &Result<Vec<Suspended>, String>) {
         if let Ok(suspended) = result {
             self.counts.event(Counted::OrderObeyed);

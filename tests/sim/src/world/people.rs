@@ -1,4 +1,4 @@
-//! People: they commit, let clusters join, approve, replace, revoke and remove.
+//! Simulates operators, who commit, approve deletions, and enroll, replace, revoke and remove clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,19 +13,18 @@ use crate::counts::Event;
 use crate::invariants::back::OPERATOR;
 use crate::invariants::{Seen, owners};
 
-/// What people remember.
 #[derive(Debug, Default)]
 pub(super) struct People {
     requests: u64,
-    /// Orders given to spokes.
+    /// The number of local commands sent to spokes.
     pub(super) orders: u64,
-    /// Requests without an answer.
+    /// Unanswered requests, by id.
     waiting: BTreeMap<String, Act>,
-    /// Requests and the answers that they got.
+    /// Answered requests and their answers, by id.
     answered: BTreeMap<String, (Act, String)>,
-    /// Clusters that a hub must not trust until they are replaced.
+    /// Clusters that the hub has reason to quarantine until they are replaced.
     pub(super) suspects: BTreeSet<String>,
-    /// Clusters behind which another one shall stand once they are replaced.
+    /// The number of join tokens created.
     tokens: u64,
 }
 
@@ -69,18 +68,18 @@ impl World {
     }
 
     pub(super) fn operates(&mut self) {
-        // In calm times they look less often.
+        // Operators check less often once faults have stopped.
         let last = if self.is_rough { 4_000 } else { 15_000 };
         self.soon(700, last, Happening::Operates);
-        // Whoever lets a cluster join hears from the leader what came of it.
+        // Enrollment results come from the leader.
         let Some(fleet) = self.fleet().cloned() else { return };
         let names: Vec<String> = self.sites.keys().cloned().collect();
         for name in names {
             self.mind_cluster(&fleet, &name);
         }
-        // The rest they read at any replica, which may be behind.
-        let asked = self.rng.pick(&self.hub.running()).and_then(|replica| self.hub.node(*replica));
-        let Some(fleet) = asked.map(|node| node.fleet.clone()) else { return };
+        // Everything else is read from any replica, which may be lagging.
+        let replica_node = self.rng.pick(&self.hub.running()).and_then(|replica| self.hub.node(*replica));
+        let Some(fleet) = replica_node.map(|node| node.fleet.clone()) else { return };
         if fleet.recovery.is_some() && (!self.is_rough || self.rng.chance(300)) {
             self.act(Event::HubResumed, Deed::ResumeHub);
         }
@@ -95,7 +94,7 @@ impl World {
         }
     }
 
-    /// Lets a cluster join, or replaces it where it can't be trusted.
+    /// Enrolls, replaces or removes a cluster, depending on its state.
     fn mind_cluster(&mut self, fleet: &Fleet, name: &str) {
         let Some(known) = fleet.clusters.get(name) else {
             if self.repo.content.clusters.contains_key(name) {
@@ -121,7 +120,7 @@ impl World {
         }
     }
 
-    /// A cluster is given up: with its objects, without them, or at once.
+    /// Removes a cluster immediately, or lets it leave with or without deleting its objects.
     fn let_leave(&mut self, name: &str, is_leaving: bool) {
         let leave = |deletes_objects| Deed::Leave { cluster: name.to_owned(), deletes_objects };
         match self.rng.below(10) {
@@ -135,49 +134,48 @@ impl World {
         }
     }
 
-    /// A cluster has left: nothing in it bears our marks, save what nobody tracked.
+    /// Checks that a cluster that has left has no owner labels, except on untracked objects.
     pub(super) fn parted(&mut self, command: &Command) {
         let Command::Left { cluster } = command else { return };
         let Some(site) = self.sites.get(cluster).filter(|site| !site.has_leftovers) else { return };
-        let is_marked = |identity: &&Identity| {
+        let is_labelled = |identity: &&Identity| {
             let marked = site.state.object(identity).is_some_and(|live| !owners(&live).is_empty());
             marked && !site.copies.contains(*identity)
         };
-        let left: Vec<String> = site.state.identities().filter(is_marked).map(ToString::to_string).collect();
+        let left: Vec<String> = site.state.identities().filter(is_labelled).map(ToString::to_string).collect();
         if !left.is_empty() {
             self.broken("liveness", format!("{cluster} has left the fleet, and marks are on {left:?}"));
         }
     }
 
-    /// Takes away by hand what no assignment will ever let go, and what lost its marks and stands in
-    /// the way of what is wanted.
+    /// Manually deletes objects that no assignment will prune, and unlabelled objects that block an apply.
     fn clear_leftovers(&mut self) {
         let now = self.unix_millis();
         for name in self.clusters() {
             let Some(site) = self.sites.get(&name) else { continue };
-            // Nobody looks where nothing is amiss, or has changed.
-            let is_amiss = self.reports(&name).is_some_and(|all| all.values().any(|one| one.sync != Sync::Applied));
-            let as_now = (site.state.revision(), self.histories.get(&name).map_or(0, |all| all.roots.len()));
-            if !site.has_leftovers && !is_amiss || site.clear_at == Some(as_now) {
+            // Skip clusters that have no problem or have not changed since the last cleanup.
+            let has_problem = self.reports(&name).is_some_and(|all| all.values().any(|one| one.sync != Sync::Applied));
+            let version = (site.state.revision(), self.histories.get(&name).map_or(0, |all| all.roots.len()));
+            if !site.has_leftovers && !has_problem || site.clear_at == Some(version) {
                 continue;
             }
             let is_left = |identity: &&Identity| {
-                let is_marked = site.state.is_owned(identity);
-                // A namespace that holds what nobody tracks is not deleted.
-                let is_tracked = is_marked && !site.copies.contains(*identity);
+                let is_labelled = site.state.is_owned(identity);
+                // Untracked objects block the deletion of their namespace or CRD.
+                let is_tracked = is_labelled && !site.copies.contains(*identity);
                 let is_of_container = identity.namespace.starts_with("team-") || identity.kind.kind == "Widget";
                 let is_inside = is_of_container && !is_tracked;
-                let in_the_way = is_inside || !is_marked && self.names(&name, identity);
-                let is_leftover = site.has_leftovers && is_marked;
+                let is_blocking = is_inside || !is_labelled && self.names(&name, identity);
+                let is_leftover = site.has_leftovers && is_labelled;
                 let is_ours = || site.copies.contains(*identity) || self.is_named_by_its_owner(&name, identity);
-                in_the_way || (is_leftover && !is_ours())
+                is_blocking || (is_leftover && !is_ours())
             };
             let left: Vec<Identity> = site.state.identities().filter(is_left).cloned().collect();
             if let Some(site) = self.sites.get_mut(&name).filter(|_| left.is_empty()) {
-                site.clear_at = Some(as_now);
+                site.clear_at = Some(version);
             }
             for identity in left {
-                self.tell(|| format!("{name}: somebody clears {identity} away"));
+                self.tell(|| format!("{name}: manual cleanup of {identity}"));
                 if let Some(site) = self.sites.get_mut(&name) {
                     site.state.remove(&identity, now);
                     site.unmarked.insert(identity);
@@ -187,7 +185,7 @@ impl World {
         }
     }
 
-    /// Whether a bundle whose mark an object bears names it in the newest ledger.
+    /// Whether a bundle named in the object's owner annotation declares it in the newest ledger root.
     fn is_named_by_its_owner(&self, cluster: &str, identity: &Identity) -> bool {
         let live = self.sites.get(cluster).and_then(|site| site.state.object(identity));
         let last = self.histories.get(cluster).and_then(|history| history.last());
@@ -198,7 +196,7 @@ impl World {
         })
     }
 
-    /// A spoke enrols, with a token made for it.
+    /// Enrolls a spoke with a new token.
     fn join(&mut self, name: &str, with_new_key: bool) {
         self.people.tokens += 1;
         let token = numbered_token(self.people.tokens);
@@ -213,7 +211,7 @@ impl World {
         self.wake_hub();
     }
 
-    /// Looks at what the guard holds, and lets it go or not.
+    /// Approves deletions that the guard holds: sometimes during fault injection, and always afterwards.
     fn approve(&mut self, fleet: &Fleet) {
         for (name, bundle) in &fleet.bundles {
             if bundle.held.is_empty() || (self.is_rough && !self.rng.chance(300)) {
@@ -231,13 +229,13 @@ impl World {
         }
     }
 
-    /// Replaces or revokes some cluster.
+    /// Sometimes replaces, revokes, suspends or resumes a random cluster.
     fn meddle(&mut self, fleet: &Fleet) {
         let names: Vec<String> = fleet.clusters.keys().cloned().collect();
         let Some(name) = self.rng.pick(&names).cloned() else { return };
         match self.rng.below(100) {
             0..=1 => {
-                // The same cluster goes on under the name, or another takes its place.
+                // Either the same cluster or a new one continues under the name.
                 if self.rng.chance(500) {
                     self.kill_spoke(&name);
                     self.new_cluster(&name);
@@ -252,7 +250,7 @@ impl World {
         }
     }
 
-    /// Suspends a cluster or something in it, or ends that.
+    /// Suspends or resumes a cluster or one of its bundles.
     fn suspend(&mut self, fleet: &Fleet, cluster: String) {
         let suspended: Vec<String> = fleet.suspensions_of(&cluster).into_keys().collect();
         if let Some(scope) = self.rng.pick(&suspended).cloned().filter(|_| self.rng.chance(500)) {
@@ -265,8 +263,8 @@ impl World {
         self.act(Event::Suspended, Deed::Suspend { cluster, bundle, span_millis });
     }
 
-    pub(super) fn act(&mut self, event: Event, deed: Deed) {
-        if self.people.waiting.values().any(|act| act.deed == deed) {
+    pub(super) fn act(&mut self, event: Event, action: Deed) {
+        if self.people.waiting.values().any(|act| act.deed == action) {
             return;
         }
         self.people.requests += 1;
@@ -274,7 +272,7 @@ impl World {
             request: format!("request-{}", self.people.requests),
             who: OPERATOR.into(),
             why: "it is meant".into(),
-            deed,
+            deed: action,
         };
         self.counts.event(event);
         self.tell(|| format!("operator: {:?}", act.deed));
@@ -289,18 +287,18 @@ impl World {
         self.wake_hub();
     }
 
-    /// Whoever got no answer asks again.
+    /// Repeats all unanswered requests.
     pub(super) fn repeat_acts(&mut self) {
         let acts: Vec<Act> = self.people.waiting.values().cloned().collect();
         acts.into_iter().for_each(|act| self.propose(act));
     }
 
-    /// The hub was lost, and with it what it remembers of requests.
+    /// Forgets past answers, because a restored hub no longer knows them.
     pub(super) fn forget_answers(&mut self) {
         self.people.answered.clear();
     }
 
-    /// A client repeats a request that was answered.
+    /// Sometimes repeats an answered request, to check that it is idempotent.
     fn repeat_one(&mut self) {
         if !self.rng.chance(150) {
             return;
@@ -316,7 +314,7 @@ impl World {
         if let Some((_, before)) = self.people.answered.get(request)
             && *before != message
         {
-            let what = format!("{request} was answered {before:?} and now {message:?}");
+            let what = format!("the answer to {request} changed from {before:?} to {message:?}");
             return self.broken("replay", what);
         }
         if let Some(act) = self.people.waiting.remove(request) {
@@ -332,7 +330,7 @@ impl World {
         }
     }
 
-    /// Nobody is quarantined without a cause.
+    /// Checks that no cluster is quarantined without cause.
     pub(super) fn quarantined(&mut self, command: &Command) {
         if let Command::Quarantine { cluster, reason, .. } = command
             && !self.people.suspects.contains(cluster)

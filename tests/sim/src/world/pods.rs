@@ -1,5 +1,5 @@
-//! Two spokes in one cluster: one of them acts. When the Lease goes over, the other one reads the ledger and goes on;
-//! the first lives, and may get it back later.
+//! Simulates Lease handover between the two spokes of a cluster. The new holder reads the ledger and continues; the old
+//! one keeps running as the standby and may get the Lease back.
 
 use spoke_core::Event;
 use spoke_core::port::{Failure, Reason};
@@ -9,21 +9,21 @@ use crate::counts::Fault;
 use crate::invariants::Seen;
 
 impl World {
-    /// The other spoke of a cluster gets its Lease.
+    /// Moves the Lease to the cluster's other spoke.
     pub(super) fn hand_lease_over(&mut self, cluster: &str) {
         let Some(site) = self.sites.get_mut(cluster) else { return };
         let boot = site.boot;
         let Some(spoke) = site.spoke.as_mut().filter(|spoke| spoke.has_lease) else { return };
         let (store, stream) = (spoke.store.take(), spoke.stream.take());
         self.counts.fault(Fault::LeaseMoved);
-        self.tell(|| format!("{cluster}: another spoke gets its Lease"));
+        self.tell(|| format!("{cluster}: the Lease moves to the other spoke"));
         if let Some((token, write)) = store {
             let all = write.puts.len() + write.deletes.len();
             let done = self.rng.place(all + 1);
             self.write_ledger(cluster, &write, done);
             let failure = Failure {
                 reason: Reason::Unreachable,
-                message: "the answer was lost, as the simulation asked for".into(),
+                message: "lost response injected by the simulation".into(),
                 retry_after_millis: None,
             };
             self.step(cluster, boot, Event::Stored { token, result: Err(failure) });
@@ -44,7 +44,6 @@ impl World {
         self.soon(1, 3_000, Happening::SpokeBegins { cluster, boot });
     }
 
-    /// A spoke that stood by goes on.
     pub(super) fn goes_on(&mut self, cluster: &str, boot: u64) {
         let now = self.now;
         let Some(spoke) = self.sites.get_mut(cluster).and_then(|site| site.spoke.as_mut()) else { return };
@@ -54,7 +53,7 @@ impl World {
             let (cluster, number) = (cluster.to_owned(), spoke.timer);
             self.queue.put(at.max(now), Happening::Ticks { cluster, boot, number });
         }
-        self.tell(|| format!("{cluster}: the spoke that stood by goes on"));
+        self.tell(|| format!("{cluster}: the standby spoke takes over"));
         let cluster = cluster.to_owned();
         self.soon(1, 300, Happening::Leases { cluster: cluster.clone(), boot, is_held: true });
         self.soon(1, 300, Happening::Dials { cluster, boot });

@@ -1,4 +1,4 @@
-//! Where planted bugs sit in the wiring around a spoke, and around the planner.
+//! Injects planted bugs by altering the inputs and outputs of the spoke core and the planner.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,18 +21,18 @@ use crate::bug::Bug;
 use crate::invariants::back::OPERATOR;
 use crate::invariants::owners;
 
-/// What the planted bug of a spoke remembers.
+/// The state of a bug planted in a spoke.
 #[derive(Debug, Default)]
 pub(super) struct Disguise {
-    /// The highest generation that the machine was told.
+    /// The highest generation passed to the agent.
     highest: u64,
-    /// True generations, by those that the machine was told instead.
+    /// Real generations, by the forged generation that the agent received.
     truth: BTreeMap<u64, u64>,
     /// The last request that applied each object.
     applied: BTreeMap<Identity, Op>,
 }
 
-/// Every cluster that is off its goal moves together with the first.
+/// Moves every cluster that is not at its goal along with the first.
 pub(super) fn move_all(fleet: &Fleet, entry: &mut Entry) {
     for command in &mut entry.commands {
         let Command::Move(moves) = command else { continue };
@@ -41,7 +41,7 @@ pub(super) fn move_all(fleet: &Fleet, entry: &mut Entry) {
     }
 }
 
-/// Clusters in which a bundle is suspended move together with the others.
+/// Also moves clusters in which the bundle is suspended.
 pub(super) fn move_suspended(fleet: &Fleet, entry: &mut Entry) {
     for command in &mut entry.commands {
         let Command::Move(moves) = command else { continue };
@@ -52,7 +52,7 @@ pub(super) fn move_suspended(fleet: &Fleet, entry: &mut Entry) {
     }
 }
 
-/// A cluster of a later wave moves together with the others.
+/// Also moves one cluster of a later wave.
 pub(super) fn run_ahead(fleet: &Fleet, entry: &mut Entry) {
     for command in &mut entry.commands {
         let Command::Move(moves) = command else { continue };
@@ -66,7 +66,7 @@ pub(super) fn run_ahead(fleet: &Fleet, entry: &mut Entry) {
     }
 }
 
-/// A rollout ends where it would wait for somebody's word.
+/// Ends a rollout that should wait for approval.
 pub(super) fn ask_nobody(fleet: &Fleet, entry: &mut Entry) {
     for command in &mut entry.commands {
         let Command::Move(moves) = command else { continue };
@@ -79,7 +79,7 @@ pub(super) fn ask_nobody(fleet: &Fleet, entry: &mut Entry) {
     }
 }
 
-/// A rollout that would stop goes on with the next cluster.
+/// Continues with the next cluster when a rollout should stop.
 pub(super) fn go_on(fleet: &Fleet, entry: &mut Entry) {
     for command in &mut entry.commands {
         let Command::Move(moves) = command else { continue };
@@ -93,7 +93,7 @@ pub(super) fn go_on(fleet: &Fleet, entry: &mut Entry) {
     }
 }
 
-/// Moves do not say who takes objects over.
+/// Removes the record of object transfers from moves.
 pub(super) fn forget_takers(entry: &mut Entry) {
     for command in &mut entry.commands {
         if let Command::Move(moves) = command {
@@ -102,7 +102,7 @@ pub(super) fn forget_takers(entry: &mut Entry) {
     }
 }
 
-/// Fleet as it would be if what was cut short were never looked at again.
+/// A copy of Fleet whose rollouts ignore clusters that run an unproven release from an interrupted rollout.
 pub(super) fn forgetful(fleet: &Fleet) -> Fleet {
     let mut fleet = fleet.clone();
     let untried = fleet.bundles.iter().filter(|(_, bundle)| !bundle.untried.is_empty());
@@ -111,49 +111,50 @@ pub(super) fn forgetful(fleet: &Fleet) -> Fleet {
             let mut rollout = bundle.rollout.as_deref()?.clone();
             rollout.moved.0 -= &bundle.untried.0;
             rollout.late = rollout.late.into_iter().filter(|(cluster, _)| !bundle.untried.contains(*cluster)).collect();
-            let forgetful = Bundle { rollout: Some(Arc::new(rollout)), ..(**bundle).clone() };
-            Some((name.clone(), Arc::new(forgetful)))
+            let altered = Bundle { rollout: Some(Arc::new(rollout)), ..(**bundle).clone() };
+            Some((name.clone(), Arc::new(altered)))
         })
         .collect();
     fleet.bundles.extend(forgotten);
     fleet
 }
 
-/// Rollouts that the hub itself does not begin, since they bring what failed, are tried again in nobody's name.
+/// Builds retry requests, with no operator, for rollouts that the hub aborted because their release failed before.
 pub(super) fn retries(fleet: &Fleet) -> Vec<Command> {
     let aborted = fleet.bundles.iter().filter_map(|(name, bundle)| {
         let rollout = bundle.rollout.as_deref()?;
-        let State::Aborted(said) = &rollout.state else { return None };
+        let State::Aborted(original) = &rollout.state else { return None };
         let deed = Deed::Rollout { bundle: name.clone(), goal: rollout.goal, order: Order::Retry { cluster: None } };
         let request = format!("{name}-{}", rollout.number);
-        (said.who != OPERATOR).then(|| Command::Operator(Act { request, who: String::new(), why: String::new(), deed }))
+        (original.who != OPERATOR)
+            .then(|| Command::Operator(Act { request, who: String::new(), why: String::new(), deed }))
     });
     aborted.collect()
 }
 
 impl World {
-    /// What the leader reads off its monotonic clock.
+    /// The leader's monotonic clock.
     pub(super) fn hub_mono_millis(&self) -> u64 {
         if self.bug == Some(Bug::ClockTooFast) { self.now * 4 } else { self.now }
     }
 
-    /// What the machine is told instead of what happened.
+    /// Alters or drops an event before the agent receives it.
     pub(super) fn disguise_event(&mut self, cluster: &str, event: Event) -> Option<Event> {
         match (self.bug, event) {
             (Some(Bug::FenceSkipped), Event::Hub(ToSpoke::Delta(mut delta))) => {
                 let held = self.histories.get(cluster).and_then(|history| history.last());
                 let held = held.map_or(0, |root| root.fence.generation);
                 let spoke = self.sites.get_mut(cluster)?.spoke.as_mut()?;
-                let disguise = &mut spoke.disguise;
-                let (said, floor) = (delta.fence.generation, disguise.highest.max(held));
-                if said <= floor {
+                let injection = &mut spoke.disguise;
+                let (original, floor) = (delta.fence.generation, injection.highest.max(held));
+                if original <= floor {
                     delta.fence.generation = floor + 1;
-                    disguise.truth.insert(floor + 1, said);
+                    injection.truth.insert(floor + 1, original);
                 }
-                disguise.highest = disguise.highest.max(delta.fence.generation);
+                injection.highest = injection.highest.max(delta.fence.generation);
                 Some(Event::Hub(ToSpoke::Delta(delta)))
             }
-            // What it reads again is the truth.
+            // After a restart, the agent reads the real generation from its ledger.
             (Some(Bug::FenceSkipped), event @ Event::Started { .. }) => {
                 self.sites.get_mut(cluster)?.spoke.as_mut()?.disguise = Disguise::default();
                 Some(event)
@@ -178,7 +179,7 @@ impl World {
         }
     }
 
-    /// What is carried out instead of an effect.
+    /// Alters an effect before it is executed.
     pub(super) fn disguise_effect(&mut self, cluster: &str, effect: Effect) -> Option<Effect> {
         let spoke = self.sites.get_mut(cluster)?.spoke.as_mut()?;
         if self.bug == Some(Bug::SuspendedWritten)
@@ -187,31 +188,31 @@ impl World {
         {
             spoke.disguise.applied.insert(identity, op.clone());
         }
-        let truth = &spoke.disguise.truth;
+        let real_generations = &spoke.disguise.truth;
         match (self.bug, effect) {
             (Some(Bug::FenceSkipped), Effect::Store { token, mut write }) => {
                 for (key, bytes) in &mut write.puts {
                     if key == ROOT_KEY
                         && let Ok(mut ledger) = Ledger::decode(bytes)
-                        && let Some(said) = truth.get(&ledger.fence.generation)
+                        && let Some(original) = real_generations.get(&ledger.fence.generation)
                     {
-                        ledger.fence.generation = *said;
+                        ledger.fence.generation = *original;
                         *bytes = ledger.encode();
                     }
                 }
                 Some(Effect::Store { token, write })
             }
             (Some(Bug::FenceSkipped), Effect::Send(ToHub::Ack { generation, root })) => {
-                let generation = truth.get(&generation).copied().unwrap_or(generation);
+                let generation = real_generations.get(&generation).copied().unwrap_or(generation);
                 Some(Effect::Send(ToHub::Ack { generation, root }))
             }
             (Some(Bug::FenceSkipped), Effect::Send(ToHub::Hello(mut hello))) => {
-                let said = truth.get(&hello.fence.generation);
-                hello.fence.generation = said.copied().unwrap_or(hello.fence.generation);
+                let original = real_generations.get(&hello.fence.generation);
+                hello.fence.generation = original.copied().unwrap_or(hello.fence.generation);
                 Some(Effect::Send(ToHub::Hello(hello)))
             }
             (Some(Bug::FenceSkipped), Effect::Send(ToHub::Report(mut report))) => {
-                report.generation = truth.get(&report.generation).copied().unwrap_or(report.generation);
+                report.generation = real_generations.get(&report.generation).copied().unwrap_or(report.generation);
                 Some(Effect::Send(ToHub::Report(report)))
             }
             (Some(Bug::AppliedBeforeApply), Effect::Send(ToHub::Report(mut report)))
@@ -225,7 +226,7 @@ impl World {
         }
     }
 
-    /// Calls a write durable that is not, if that bug is planted.
+    /// Acknowledges a ledger write before it is durable, if that bug is planted.
     pub(super) fn stores_early(&mut self, cluster: &str, boot: u64, token: u64, write: &Write) -> bool {
         if self.bug != Some(Bug::LedgerAfterApply) {
             return false;
@@ -246,7 +247,7 @@ impl World {
         }
     }
 
-    /// Deletes what bears a mark of ours and is not named, whatever inventory and permit say.
+    /// Deletes a labelled object that is no longer declared, ignoring the inventory and the permit.
     fn prune_at_sight(&mut self, cluster: &str, live: &Live) {
         let Some(site) = self.sites.get(cluster) else { return };
         let boot = site.boot;
@@ -268,7 +269,7 @@ impl World {
         }
     }
 
-    /// Applies again what a suspended bundle had applied, when it is seen.
+    /// Applies an object of a suspended bundle again when a watch reports it.
     fn write_suspended(&mut self, cluster: &str, live: &Live) {
         let Some(site) = self.sites.get(cluster) else { return };
         let boot = site.boot;
@@ -284,18 +285,18 @@ impl World {
         }
     }
 
-    /// What the API server is asked instead of a request.
+    /// Alters a request before the API server receives it.
     pub(super) fn disguise_request(&mut self, cluster: &str, op: Op) -> Op {
         if let Op::Patch { identity, version, uid, resource_version, patch } = &op {
             let marks = patch.pointer("/metadata/labels").and_then(|labels| labels.get(OWNER_LABEL));
             let live = self.sites.get(cluster).and_then(|site| site.state.object(identity));
             let is_owned = live.is_some_and(|live| !owners(&live).is_empty());
-            let is_lie = match self.bug {
+            let is_replaced = match self.bug {
                 Some(Bug::HandOverDeletes) => marks.is_none() && is_owned,
                 Some(Bug::KeepIgnored) => marks == Some(&Json::Null),
                 _ => false,
             };
-            if is_lie {
+            if is_replaced {
                 return Op::Delete {
                     identity: identity.clone(),
                     version: version.clone(),
@@ -322,7 +323,7 @@ impl World {
         op
     }
 
-    /// What a spoke is told of a live object instead of what it is.
+    /// Adds false owners to an object that the spoke reads.
     pub(super) fn disguise_outcome(&mut self, cluster: &str, outcome: Outcome) -> Outcome {
         if !matches!(self.bug, Some(Bug::DoubleOwner | Bug::ForeignAdopted)) {
             return outcome;

@@ -1,5 +1,4 @@
-//! A spoke's shell: it steps the machine and carries out what comes back, and may die between any
-//! two effects.
+//! The simulated I/O shell of a spoke. It steps the agent, executes its effects, and may die between any two effects.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,26 +14,25 @@ use crate::counts::{Event as Counted, Fault};
 use crate::history::History;
 use crate::invariants::Seen;
 
-/// A process.
+/// A running spoke process.
 #[derive(Debug)]
 pub(super) struct Spoke {
     pub(super) agent: Agent,
     pub(super) stream: Option<u64>,
     pub(super) timer: u64,
-    /// The newest reading of the ledger: it ends those before it, which answer nothing.
+    /// The id of the latest ledger load. Earlier loads are cancelled and get no response.
     loading: u64,
-    /// When it wants to be woken.
     pub(super) wake_at: Option<u64>,
-    /// The write under way.
+    /// The in-flight ledger write and its token.
     pub(super) store: Option<(u64, Write)>,
-    /// Whether what watches saw is on its way.
+    /// Whether delivery of watch events is scheduled.
     pub(super) observes: bool,
     pub(super) has_lease: bool,
     pub(super) disguise: Disguise,
 }
 
 impl World {
-    /// A cluster, and the beginning of its spoke.
+    /// Creates a cluster and schedules the start of its spoke.
     pub(super) fn build_site(&mut self, cluster: &str) {
         let site = Site {
             state: fresh_state(cluster, 0),
@@ -79,13 +77,13 @@ impl World {
             has_lease: false,
             disguise: Disguise::default(),
         });
-        self.tell(|| format!("{cluster}: its spoke begins"));
+        self.tell(|| format!("{cluster}: its spoke starts"));
         let cluster = cluster.to_owned();
         self.soon(1, 300, Happening::Leases { cluster: cluster.clone(), boot, is_held: true });
         self.soon(1, 300, Happening::Dials { cluster, boot });
     }
 
-    /// The process dies. What it asked for may still happen, what it was writing may be torn.
+    /// Kills a spoke. Its in-flight requests may still execute, and its ledger write may be partial.
     pub(super) fn kill_spoke(&mut self, cluster: &str) {
         let Some(site) = self.sites.get_mut(cluster) else { return };
         let Some(spoke) = site.spoke.take() else { return };
@@ -102,14 +100,13 @@ impl World {
             self.write_ledger(cluster, &write, done);
         }
         self.see(&Seen::Lease { cluster, is_held: false });
-        // What it knew, it reads again.
         if let Some(stream) = spoke.stream {
             self.spoke_closes(stream);
         }
         self.soon(50, 3_000, Happening::SpokeBegins { cluster: cluster.to_owned(), boot });
     }
 
-    /// Steps the machine of a spoke that is still the one that was meant.
+    /// Steps a spoke's agent, unless the spoke has restarted since `boot`.
     pub(super) fn step(&mut self, cluster: &str, boot: u64, event: Event) {
         if self.violation.is_some() {
             return;
@@ -117,8 +114,8 @@ impl World {
         let now = Now { mono_millis: self.now, unix_millis: self.unix_millis() };
         let Some(event) = self.disguise_event(cluster, event) else { return };
         if self.story_is_told() && !matches!(event, Event::Tick) {
-            let words = words::event(&event);
-            self.tell(|| format!("{cluster}: <- {words}"));
+            let text = words::event(&event);
+            self.tell(|| format!("{cluster}: <- {text}"));
         }
         let site = self.sites.get_mut(cluster).filter(|site| site.boot == boot);
         let Some(spoke) = site.and_then(|site| site.spoke.as_mut()) else { return };
@@ -136,8 +133,8 @@ impl World {
 
     pub(super) fn carry_out(&mut self, cluster: &str, boot: u64, effect: Effect) {
         if self.story_is_told() && !matches!(effect, Effect::Wake { .. }) {
-            let words = words::effect(&effect);
-            self.tell(|| format!("{cluster}: -> {words}"));
+            let text = words::effect(&effect);
+            self.tell(|| format!("{cluster}: -> {text}"));
         }
         let name = cluster.to_owned();
         match effect {
@@ -169,7 +166,7 @@ impl World {
             Effect::Recover { only } => {
                 self.soon(1, 60, Happening::Searched { cluster: name, boot, only });
             }
-            // Best effort, for people alone.
+            // Kubernetes Events are informational and are not simulated.
             Effect::Tell(_) => {}
             Effect::Obeyed { result, .. } => self.obeyed(cluster, &result),
             Effect::Publish { .. } => self.step(cluster, boot, Event::Published(Ok(()))),
@@ -236,7 +233,7 @@ impl World {
         self.step(cluster, boot, Event::Recovered(Ok(found)));
     }
 
-    /// One of the kinds that were found could not be listed just then.
+    /// Makes the listing of one of the found kinds fail.
     fn hide_a_kind(&mut self, marked: &mut Marked) {
         let Some(hidden) = self.rng.pick(&marked.found).cloned() else { return };
         self.counts.fault(Fault::KindUnlisted);
@@ -258,17 +255,17 @@ impl World {
     pub(super) fn stores(&mut self, cluster: &str, boot: u64, token: u64) {
         let Some(site) = self.sites.get_mut(cluster).filter(|site| site.boot == boot) else { return };
         let store = site.spoke.as_mut().and_then(|spoke| spoke.store.take());
-        let Some((under_way, write)) = store else { return };
-        debug_assert_eq!(under_way, token);
+        let Some((in_flight, write)) = store else { return };
+        debug_assert_eq!(in_flight, token);
         let all = write.puts.len() + write.deletes.len();
         if self.is_rough && self.rng.chance(40) {
             self.counts.fault(Fault::StoreFailed);
-            // All of it may be there nevertheless, with the answer lost.
+            // The whole write may be durable even though it is reported as failed.
             let done = self.rng.place(all + 1);
             self.write_ledger(cluster, &write, done);
             let failure = Failure {
                 reason: Reason::Server,
-                message: "the store failed, as the simulation asked for".into(),
+                message: "ledger write failure injected by the simulation".into(),
                 retry_after_millis: None,
             };
             return self.step(cluster, boot, Event::Stored { token, result: Err(failure) });
@@ -282,7 +279,7 @@ impl World {
         self.step(cluster, boot, Event::Stored { token, result: Ok(()) });
     }
 
-    /// The first parts of a write become durable.
+    /// Makes the first `parts` puts and deletes of a write durable.
     pub(super) fn write_ledger(&mut self, cluster: &str, write: &Write, parts: usize) {
         let puts = write.puts.iter().map(|(key, bytes)| (key, Some(bytes)));
         let deletes = write.deletes.iter().map(|key| (key, None));
@@ -302,13 +299,13 @@ impl World {
         }
     }
 
-    /// The spoke is told that all that is durable is durable.
+    /// Records that the spoke knows about all durable writes.
     pub(super) fn known(&mut self, cluster: &str) {
         self.histories.entry(cluster.to_owned()).or_default().told();
         self.see(&Seen::Known { cluster });
     }
 
-    /// The cluster changed: what watches saw is brought to the spoke, and controllers get to work.
+    /// Schedules watch events and controller work after a change in the cluster.
     pub(super) fn after_change(&mut self, cluster: &str) {
         let now = self.now;
         let Some(site) = self.sites.get_mut(cluster) else { return };
@@ -350,14 +347,14 @@ impl World {
     }
 }
 
-/// A cluster nobody has used; each life has a uid of its own.
-pub(super) fn fresh_state(cluster: &str, life: u64) -> State {
-    let mut state = State::new(&format!("{cluster}-{life}"));
+/// An empty cluster. Each replacement has a different uid.
+pub(super) fn fresh_state(cluster: &str, replacements: u64) -> State {
+    let mut state = State::new(&format!("{cluster}-{replacements}"));
     state.settings = Settings { progress_millis: 300, establish_millis: 50, terminate_millis: 100 };
     state
 }
 
-/// All marked objects of a cluster.
+/// Lists the objects that have owner labels, of the kinds in `only` or of all kinds if it is empty.
 fn marked(state: &State, only: BTreeSet<Kind>) -> Marked {
     let kinds = if only.is_empty() { state.kinds() } else { only };
     let mut marked = Marked::default();

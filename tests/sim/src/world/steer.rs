@@ -1,4 +1,4 @@
-//! What people do to rollouts.
+//! Simulates operator actions on rollouts: approve, pause, resume, retry, skip, supersede and roll back.
 
 use hub_core::planner;
 use hub_core::state::command::{Command, Deed, Order};
@@ -8,32 +8,35 @@ use hub_core::state::{Bundle, Fleet};
 use super::World;
 use crate::counts::Event;
 
-/// From when on people end a rollout for which another bundle waits: by then it would have ended, unless it waits in turn.
+/// After this time, operators supersede a rollout that blocks another bundle. By then it would have ended unless it is
+/// blocked too.
 const PATIENCE_MILLIS: u64 = 400_000;
 
 impl World {
-    /// Looks at the rollouts, and does something about some of them. In calm times everything is put right.
+    /// Acts on rollouts: randomly during fault injection, and afterwards so that they all complete.
     pub(super) fn steer(&mut self, fleet: &Fleet) {
         for (name, bundle) in &fleet.bundles {
             let Some(rollout) = bundle.rollout.as_deref() else { continue };
-            let order =
+            let action =
                 if self.is_rough { self.meddled(fleet, bundle, rollout) } else { mended(fleet, bundle, rollout) };
-            let stands =
+            let is_stalled =
                 !self.is_rough && rollout.state == State::Running && rollout.under_way() <= rollout.waiting.0.len();
-            let early = || self.asked_early(name).map(|wave| Order::Approve { wave });
+            let early_approval = || self.asked_early(name).map(|wave| Order::Approve { wave });
             let is_overdue = self.now > PATIENCE_MILLIS && rollout.state == State::Running && bundle.next.is_some();
-            let sooner = || (is_overdue && self.is_in_the_way(name)).then_some(Order::Supersede);
-            let Some(order) = order.or_else(|| stands.then(early).flatten()).or_else(sooner) else { continue };
-            if !self.is_rough && matches!(order, Order::Retry { .. } | Order::Resume) {
+            let supersede = || (is_overdue && self.is_in_the_way(name)).then_some(Order::Supersede);
+            let Some(action) = action.or_else(|| is_stalled.then(early_approval).flatten()).or_else(supersede) else {
+                continue;
+            };
+            if !self.is_rough && matches!(action, Order::Retry { .. } | Order::Resume) {
                 self.make_way(fleet, bundle);
             }
-            let event = if matches!(order, Order::RollBack { .. }) { Event::RolledBack } else { Event::Steered };
-            let goal = fleet.subject(bundle, &order);
-            self.act(event, Deed::Rollout { bundle: name.clone(), goal, order });
+            let event = if matches!(action, Order::RollBack { .. }) { Event::RolledBack } else { Event::Steered };
+            let goal = fleet.subject(bundle, &action);
+            self.act(event, Deed::Rollout { bundle: name.clone(), goal, order: action });
         }
     }
 
-    /// What stands in the way of what Git wants, and is nobody's, is taken away before it is tried again.
+    /// Deletes unowned objects that would block the bundle's goal, before a retry.
     fn make_way(&mut self, fleet: &Fleet, bundle: &Bundle) {
         let now = self.unix_millis();
         for (cluster, pair) in bundle.wanted().0 {
@@ -49,7 +52,7 @@ impl World {
         }
     }
 
-    /// Counts how rollouts go on.
+    /// Counts rollout steps.
     pub(super) fn rolled(&mut self, command: &Command) {
         let Command::Move(moves) = command else { return };
         for step in &moves.steps {
@@ -76,7 +79,7 @@ impl World {
                 self.rng.pick(&names).map(|cluster| Order::Skip { cluster: cluster.clone() })
             }
             (State::Running, 49..=55) => bundle.next.is_some().then_some(Order::Supersede),
-            // Silence shall count for what it is.
+            // Resuming a running rollout makes silent clusters count as offline.
             (State::Running, 56) => Some(Order::Resume),
             (State::Paused(_) | State::Failed(_), 0..=29) => Some(Order::Resume),
             (State::Failed(_), 30..=49) => Some(Order::Retry { cluster: None }),
@@ -93,17 +96,17 @@ impl World {
     }
 }
 
-/// The wave that waits for a word, where one does.
+/// The current wave, if it is waiting for approval.
 fn asked(rollout: &Rollout) -> Option<u32> {
     rollout.at.as_ref().filter(|at| rollout.waits_for_word(at)).map(|at| at.wave)
 }
 
-/// What brings a rollout to its end.
+/// The action that lets a rollout complete.
 fn mended(fleet: &Fleet, bundle: &Bundle, rollout: &Rollout) -> Option<Order> {
     if bundle.pinned.is_some() {
         return Some(Order::Unpin);
     }
-    // Who was left out, and neither has it nor should by now, needs nothing.
+    // A skipped cluster with neither an assignment nor a goal needs no retry.
     let needs = |number: &u32| bundle.goal.contains_key(number) || bundle.assigned.contains_key(number);
     let mut skipped = rollout.skipped.0.iter().filter(needs);
     let skipped = skipped.find_map(|number| fleet.by_number(number));

@@ -1,5 +1,5 @@
-//! Other people at the clusters: they make by hand what a bundle is about to bring, change what it leaves alone, and ask
-//! on an object that hands are kept off it.
+//! Simulates other clients of a cluster, which create objects before their bundle does, edit fields that a bundle may
+//! ignore, and disable reconciliation by annotation.
 
 use proto_model::{Identity, annotations, object};
 use serde_json::{Value as Json, json};
@@ -7,11 +7,11 @@ use serde_json::{Value as Json, json};
 use super::{Happening, World};
 use crate::counts::Fault;
 
-/// What people write into ConfigMaps.
+/// The value that other clients write into ConfigMaps.
 pub(crate) const BY_HAND: &str = "by hand";
 
 impl World {
-    /// Somebody makes what is declared and not there yet, alike or not.
+    /// Creates a declared object that does not exist yet, with the declared content or different content.
     pub(super) fn forestall(&mut self, cluster: &str) {
         let Some(site) = self.sites.get(cluster) else { return };
         let mut missing: Vec<(Identity, Json)> = Vec::new();
@@ -25,22 +25,22 @@ impl World {
                 missing.push((identity, manifest));
             }
         }
-        let Some((identity, mut made)) = self.rng.pick(&missing).cloned() else { return };
-        made["metadata"] = json!({"name": identity.name, "namespace": identity.namespace});
+        let Some((identity, mut created)) = self.rng.pick(&missing).cloned() else { return };
+        created["metadata"] = json!({"name": identity.name, "namespace": identity.namespace});
         if self.rng.chance(500) && identity.kind.is("", "ConfigMap") {
-            made["data"]["text"] = BY_HAND.into();
+            created["data"]["text"] = BY_HAND.into();
         }
         let (now, at) = (self.unix_millis(), self.now);
         let Some(site) = self.sites.get_mut(cluster) else { return };
-        if site.state.create(&made, "kubectl-create", now).is_ok() {
+        if site.state.create(&created, "kubectl-create", now).is_ok() {
             site.foreign.insert(identity.clone(), at);
             self.counts.fault(Fault::ForeignMade);
-            self.tell(|| format!("{cluster}: somebody makes {identity}"));
+            self.tell(|| format!("{cluster}: external creation of {identity}"));
         }
         self.after_change(cluster);
     }
 
-    /// Somebody changes the text of a ConfigMap, which its bundle may leave alone.
+    /// Edits the data of a ConfigMap, which its bundle may ignore.
     pub(super) fn tune(&mut self, cluster: &str) {
         let Some((identity, _)) = self.some_object(cluster) else { return };
         if !identity.kind.is("", "ConfigMap") || !self.may_edit(cluster, &identity) {
@@ -53,12 +53,12 @@ impl World {
         {
             site.annotated.insert(identity.clone(), at);
             self.counts.fault(Fault::ForeignTune);
-            self.tell(|| format!("{cluster}: somebody changes the text of {identity}"));
+            self.tell(|| format!("{cluster}: external edit of the data of {identity}"));
         }
         self.after_change(cluster);
     }
 
-    /// Somebody asks, on an object, that hands are kept off it for a while.
+    /// Temporarily disables reconciliation of a random object.
     pub(super) fn ask_hands_off(&mut self, cluster: &str) {
         let Some((identity, _)) = self.some_object(cluster) else { return };
         self.annotate(cluster, &identity, Some("disabled"));
@@ -66,13 +66,13 @@ impl World {
         self.soon(1_000, 12_000, Happening::Unannotates { cluster, identity });
     }
 
-    /// Puts the annotation on an object, or takes it off.
+    /// Sets or removes an object's reconcile annotation.
     pub(super) fn annotate(&mut self, cluster: &str, identity: &Identity, value: Option<&str>) {
         let (now, at) = (self.unix_millis(), self.now);
         let Some(site) = self.sites.get_mut(cluster) else { return };
         let live = site.state.object(identity);
-        let is_there = live.is_some_and(|live| object::annotation(&live, annotations::RECONCILE) == value);
-        if is_there {
+        let is_unchanged = live.is_some_and(|live| object::annotation(&live, annotations::RECONCILE) == value);
+        if is_unchanged {
             return;
         }
         let change = |object: &mut Json| match (value, object["metadata"]["annotations"].as_object_mut()) {
@@ -87,12 +87,12 @@ impl World {
             if value.is_some() {
                 self.counts.fault(Fault::HandsOff);
             }
-            self.tell(|| format!("{cluster}: somebody sets reconcile of {identity} to {value:?}"));
+            self.tell(|| format!("{cluster}: reconcile annotation of {identity} set to {value:?}"));
         }
         self.after_change(cluster);
     }
 
-    /// When somebody else last made, replaced or annotated an object.
+    /// When another client last created, replaced or annotated an object.
     pub(super) fn meddled_at(&self, cluster: &str, identity: &Identity) -> Option<u64> {
         let site = self.sites.get(cluster)?;
         site.foreign.get(identity).max(site.annotated.get(identity)).copied()

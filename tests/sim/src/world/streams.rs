@@ -1,5 +1,4 @@
-//! The hub's side of streams: who is admitted, sessions, and what is sent when the transport takes
-//! it.
+//! Simulates the hub's side of spoke streams: admission, sessions, and sending messages within the flow-control window.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +14,7 @@ use crate::bug::Bug;
 use crate::counts::Event;
 use crate::invariants::Seen;
 
-/// Messages that the transport takes before the spoke has read one.
+/// The maximum number of unread messages on a stream.
 const WINDOW: usize = 6;
 
 /// One stream at the hub.
@@ -23,22 +22,21 @@ const WINDOW: usize = 6;
 pub(super) struct Served {
     pub(super) cluster: String,
     pub(super) session: SessionId,
-    /// The generation that the spoke came with.
+    /// The generation in the spoke's Hello.
     pub(super) came_with: u64,
-    /// What it holds, as far as it said so.
+    /// The assignments that the spoke has reported so far after a restore.
     pub(super) told: Vec<Recount>,
-    /// Parts of that on their way through the log.
+    /// The number of Recount commands that are not yet committed.
     pub(super) recounting: usize,
-    /// Whether it was said that the cluster has left.
+    /// Whether the Left command has been proposed.
     pub(super) has_parted: bool,
     pub(super) state: Stage,
 }
 
 #[derive(Debug)]
 pub(super) enum Stage {
-    /// Its Attach is on its way through the log.
+    /// The Attach command is not yet committed.
     Attaching(Box<Hello>),
-    /// It stands.
     Open(Box<Session>),
 }
 
@@ -58,7 +56,7 @@ fn session_token(cluster: &str, session: SessionId) -> Vec<u8> {
     token
 }
 
-/// The hub's own MACs.
+/// Verifies the hub's MACs.
 struct Macs;
 
 impl Vouch for Macs {
@@ -81,9 +79,9 @@ impl World {
         let replica = self.replica_of(stream);
         let Some(node) = self.hub.node_mut(replica) else { return };
         let Some(served) = node.streams.get_mut(&stream) else { return };
-        let heard = served.session;
+        let session_id = served.session;
         let Stage::Open(session) = &mut served.state else { return };
-        node.confirmed.insert(cluster.clone(), heard);
+        node.confirmed.insert(cluster.clone(), session_id);
         if matches!(message, ToHub::Need { .. }) {
             self.counts.event(Event::Needed);
         }
@@ -94,12 +92,12 @@ impl World {
         }
         match news {
             Some(News::Report(report)) => self.hub_hears_report(replica, &cluster, report),
-            Some(News::Nacked(generation, why)) => {
+            Some(News::Nacked(generation, reason)) => {
                 self.counts.event(Event::Nacked);
-                self.tell(|| format!("hub: {cluster} refused generation {generation}: {why}"));
+                self.tell(|| format!("hub: {cluster} rejected generation {generation}: {reason}"));
             }
-            Some(News::Protocol(why)) => {
-                self.tell(|| format!("hub: ends the stream of {cluster}: {why}"));
+            Some(News::Protocol(reason)) => {
+                self.tell(|| format!("hub: ends the stream of {cluster}: {reason}"));
                 self.hub_closes(stream);
             }
             Some(News::Recount(recount)) => self.hears_part(stream, recount),
@@ -120,12 +118,12 @@ impl World {
 
     fn hub_greets(&mut self, stream: u64, cluster: &str, key: Digest, hello: Hello) {
         let replica = self.replica_of(stream);
-        let leads = self.hub.leader() == Some(replica);
+        let is_leader = self.hub.leader() == Some(replica);
         let Some(node) = self.hub.node(replica) else { return };
         let known = match admission::standing(&node.fleet, cluster, key) {
             Ok(known) => known,
-            // Who joined a moment ago may not be known here yet.
-            Err(_) if !leads => return self.send_away(stream, cluster),
+            // A follower may not yet know a cluster that has just joined.
+            Err(_) if !is_leader => return self.send_away(stream, cluster),
             Err(refusal) => return self.refuse(stream, cluster, refusal),
         };
         let last = node.confirmed.get(cluster).filter(|last| last.incarnation == known.incarnation);
@@ -133,10 +131,10 @@ impl World {
         let admitted = match admission::admit(&node.fleet, known, cluster, &hello, &Macs, confirmed) {
             Ok(admitted) => admitted,
             Err(Denied::Refused(refusal)) => return self.refuse(stream, cluster, refusal),
-            Err(Denied::Ahead) if !leads => return self.send_away(stream, cluster),
+            Err(Denied::Ahead) if !is_leader => return self.send_away(stream, cluster),
             Err(Denied::Ahead) => {
-                let what = format!("{cluster} holds a state the hub never gave: {hello:?}");
-                return self.broken("one_content", what);
+                let violation = format!("{cluster} holds a state that the hub never sent: {hello:?}");
+                return self.broken("one_content", violation);
             }
             Err(Denied::Quarantined(reason)) => {
                 let command = admission::quarantine(&node.fleet, known, cluster, reason);
@@ -161,21 +159,21 @@ impl World {
         self.ask(stream, attach, true);
     }
 
-    /// Another replica knows more.
+    /// Closes a stream so that the spoke connects to another replica.
     fn send_away(&mut self, stream: u64, cluster: &str) {
         self.counts.event(Event::SentElsewhere);
-        self.tell(|| format!("hub: sends {cluster} elsewhere"));
+        self.tell(|| format!("hub: redirects {cluster} to another replica"));
         self.hub_closes(stream);
     }
 
-    /// Another replica serves the spokes of this one better.
+    /// Redirects all spokes of a replica.
     pub(super) fn send_elsewhere(&mut self, replica: usize) {
         let Some(node) = self.hub.node(replica) else { return };
         let streams: Vec<(u64, String)> = node.streams.iter().map(|(id, one)| (*id, one.cluster.clone())).collect();
         streams.into_iter().for_each(|(stream, cluster)| self.send_away(stream, &cluster));
     }
 
-    /// What a stream asked for is in the log, and shows here.
+    /// Handles a stream's command once it is committed and applied on this replica.
     pub(super) fn carried_out(&mut self, stream: u64) {
         let replica = self.replica_of(stream);
         let Some(node) = self.hub.node_mut(replica) else { return };
@@ -185,7 +183,7 @@ impl World {
                 let hello = hello.clone();
                 self.open(stream, &hello);
             }
-            // What was said before was about something that the hub did not know.
+            // Earlier reports were about assignments that the hub did not know, so process them again.
             Stage::Open(session) => {
                 if served.recounting == 1 {
                     session.counted();
@@ -199,7 +197,7 @@ impl World {
         }
     }
 
-    /// What a stream asked for was refused, or nobody knows what became of it.
+    /// Handles a stream's command that was rejected or whose outcome is unknown.
     pub(super) fn not_carried_out(&mut self, stream: u64) {
         let replica = self.replica_of(stream);
         let Some(served) = self.hub.node(replica).and_then(|node| node.streams.get(&stream)) else { return };
@@ -207,7 +205,7 @@ impl World {
         self.refuse(stream, &cluster, Refusal::Retry);
     }
 
-    /// A session begins that the log knows.
+    /// Opens a session whose Attach is committed.
     fn open(&mut self, stream: u64, hello: &Hello) {
         let key = self.key_of(stream);
         let Some(node) = self.hub.node_mut(self.replica_of(stream)) else { return };
@@ -233,15 +231,15 @@ impl World {
                 served.state = Stage::Open(Box::new(session));
             }
             Err(refusal) => {
-                let what = format!("{cluster} holds a state the hub never gave: {hello:?}");
+                let violation = format!("{cluster} holds a state that the hub never sent: {hello:?}");
                 self.refuse(stream, &cluster, refusal);
-                return self.broken("one_content", what);
+                return self.broken("one_content", violation);
             }
         }
         if !is_behind {
             self.counts.event(Event::Current);
         }
-        // What the spoke need not say again holds from now on in this session.
+        // Reports that the spoke will not resend carry over to the new session.
         let replica = self.replica_of(stream);
         retained.into_iter().for_each(|report| self.hear_report(replica, &cluster, report));
         self.pump(stream);
@@ -253,7 +251,7 @@ impl World {
         self.hub_closes(stream);
     }
 
-    /// After each entry: ends what is no longer served, and tells the others what is assigned now.
+    /// Runs after each entry: closes streams that are no longer admitted, and sends current assignments to the others.
     pub(super) fn serve_all(&mut self, replica: usize) {
         let Some(node) = self.hub.node(replica) else { return };
         let streams: Vec<u64> = node.streams.keys().copied().collect();
@@ -288,7 +286,7 @@ impl World {
         if known.session > served.session.number {
             return self.refuse(stream, &cluster, Refusal::Displaced);
         }
-        // It joined again meanwhile, and is asked for what it holds when a session begins.
+        // The cluster rejoined during this session. It reports its assignments only at the start of a session.
         if !node.fleet.is_counted(known) && !session.is_counting() {
             return self.refuse(stream, &cluster, Refusal::Retry);
         }
@@ -303,7 +301,7 @@ impl World {
         self.pump(stream);
     }
 
-    /// Gives the transport what it takes.
+    /// Sends messages until the window is full.
     pub(super) fn pump(&mut self, stream: u64) {
         let replica = self.replica_of(stream);
         let now = self.hub_unix_millis(replica);
@@ -339,7 +337,7 @@ impl World {
         }
     }
 
-    /// Says that a cluster which leaves has let go of everything, once its spoke has said that it holds nothing.
+    /// Proposes Left for a leaving cluster once its spoke has acknowledged that it has no assignments.
     fn part(&mut self, stream: u64) {
         let Some(node) = self.hub.node_mut(self.replica_of(stream)) else { return };
         let Some(served) = node.streams.get_mut(&stream).filter(|served| !served.has_parted) else { return };
@@ -362,21 +360,21 @@ impl World {
         })
     }
 
-    /// What was last reported of a cluster, by bundle.
+    /// A cluster's latest reports, by bundle.
     pub(super) fn reports(&self, cluster: &str) -> Option<&BTreeMap<String, Report>> {
         let nodes = self.hub.running().into_iter().filter_map(|replica| self.hub.node(replica));
         let newest = nodes.max_by_key(|node| node.sessions.get(cluster).copied());
         newest?.reports.get(cluster)
     }
 
-    /// What the last report of a bundle complains of.
+    /// The status and problems in a bundle's latest report.
     #[must_use]
     pub fn problems(&self, number: u32, bundle: &str) -> Vec<String> {
         let name = self.hub.agreed.names.get(&number);
         let report = name.and_then(|name| self.reports(name)?.get(bundle));
         let Some(report) = report else { return vec!["no report".into()] };
-        let said = report.problems.iter().map(|one| format!("{:?} {}", one.object, one.message));
+        let problems = report.problems.iter().map(|one| format!("{:?} {}", one.object, one.message));
         let head = format!("generation {} {} {}", report.generation, report.sync, report.health);
-        std::iter::once(head).chain(said).collect()
+        std::iter::once(head).chain(problems).collect()
     }
 }

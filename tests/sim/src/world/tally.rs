@@ -1,4 +1,4 @@
-//! What requests were about, for the counters.
+//! Classifies executed API requests for the event counters.
 
 use proto_model::{annotations, object};
 use serde_json::Value as Json;
@@ -9,7 +9,7 @@ use crate::counts::Event;
 use crate::invariants::owners;
 
 impl World {
-    /// Counts a request that was carried out on an object as it was before.
+    /// Counts a request. `live` is the object before the request.
     pub(super) fn tally(&mut self, cluster: &str, op: &Op, live: Option<&Json>, outcome: &Outcome) {
         if matches!(outcome, Outcome::Failed(Failure { reason: Reason::Quota, .. })) {
             self.counts.event(Event::OutOfQuota);
@@ -17,11 +17,11 @@ impl World {
         let (Some(live), false) = (live, matches!(outcome, Outcome::Failed(_))) else { return };
         match op {
             Op::Delete { identity, orphan, .. } => {
-                let is_named = self.names(cluster, identity);
-                self.counts.event(if is_named { Event::Recreated } else { Event::Pruned });
+                let is_declared = self.names(cluster, identity);
+                self.counts.event(if is_declared { Event::Recreated } else { Event::Pruned });
                 match object::annotation(live, annotations::PRUNE) {
-                    Some("confirm") if !is_named => self.counts.event(Event::Confirmed),
-                    Some("first") if !is_named => self.counts.event(Event::WentFirst),
+                    Some("confirm") if !is_declared => self.counts.event(Event::Confirmed),
+                    Some("first") if !is_declared => self.counts.event(Event::WentFirst),
                     _ => {}
                 }
                 if *orphan {
@@ -29,9 +29,9 @@ impl World {
                 }
             }
             Op::Patch { patch, .. } => {
-                let marks = patch.pointer("/metadata/labels").and_then(|labels| labels.get(OWNER_LABEL));
+                let owner_label = patch.pointer("/metadata/labels").and_then(|labels| labels.get(OWNER_LABEL));
                 let is_kept = object::annotation(live, annotations::PRUNE) == Some("keep");
-                self.counts.event(match marks {
+                self.counts.event(match owner_label {
                     Some(Json::Null) if is_kept => Event::Kept,
                     Some(Json::Null) => Event::LeftBehind,
                     Some(_) => Event::Claimed,

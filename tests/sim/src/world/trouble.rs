@@ -1,4 +1,4 @@
-//! API servers in trouble for a while: throttling, out of quota, with a webhook that is down or refuses dry-runs.
+//! Injects temporary API server faults: throttling, exhausted quotas, failing webhooks and a full ledger.
 
 use proto_model::{GroupKind, limits};
 use spoke_core::port::{Failure, Reason, Write};
@@ -8,7 +8,7 @@ use super::{Happening, World};
 use crate::counts::Fault;
 
 impl World {
-    /// Something is wrong with the API server of a cluster, for some seconds.
+    /// Injects a random fault in a cluster for a few seconds.
     pub(super) fn trouble(&mut self, cluster: &str) {
         let kinds = [("", "ConfigMap"), ("", "Secret"), ("apps", "Deployment")];
         let kind =
@@ -30,11 +30,11 @@ impl World {
         let Some(site) = self.sites.get_mut(cluster) else { return };
         site.state.refuse(refusal);
         self.counts.fault(fault);
-        self.tell(|| format!("{cluster}: its API server is in trouble: {fault:?}"));
+        self.tell(|| format!("{cluster}: API server fault starts: {fault:?}"));
         self.soon(500, 6_000, Happening::Eases { cluster: cluster.to_owned() });
     }
 
-    /// The ledger of a cluster takes no content for some seconds.
+    /// Makes a cluster's ledger reject new content for a few seconds.
     fn fill_ledger(&mut self, cluster: &str) {
         if let Some(site) = self.sites.get_mut(cluster) {
             site.is_full = true;
@@ -43,18 +43,18 @@ impl World {
         self.soon(2_000, 15_000, Happening::Eases { cluster: cluster.to_owned() });
     }
 
-    /// How much of a write becomes durable where there is no room for one of its packs, and what is said then.
+    /// If the ledger is full and the write has packs, returns how many parts become durable, and the error.
     pub(super) fn lacks_room(&mut self, cluster: &str, write: &Write) -> Option<(usize, Failure)> {
         let packs = write.puts.iter().take_while(|(key, _)| key.starts_with("bundle/")).count();
         if packs == 0 || !self.sites.get(cluster)?.is_full {
             return None;
         }
         self.counts.fault(Fault::LedgerFull);
-        let message = "no room, as the simulation asked for".to_owned();
+        let message = "full ledger injected by the simulation".to_owned();
         Some((self.rng.place(packs), Failure { reason: Reason::NoRoom, message, retry_after_millis: None }))
     }
 
-    /// From time to time the hub sends again what a spoke refused.
+    /// Periodically resends deltas that spokes rejected.
     pub(super) fn tries_again(&mut self) {
         self.queue.put(self.now + limits::NACK_RETRY_SECS * 1_000, Happening::TriesAgain);
         for replica in self.hub.running() {
@@ -67,6 +67,6 @@ impl World {
             site.state.allow();
             site.is_full = false;
         }
-        self.tell(|| format!("{cluster}: its API server is well again"));
+        self.tell(|| format!("{cluster}: API server fault ends"));
     }
 }

@@ -1,10 +1,9 @@
-//! Events and effects in words, short enough for a story.
+//! Formats a spoke's events and effects as short trace lines.
 
 use proto_model::delta::{ToHub, ToSpoke};
 use spoke_core::port::{Observation, Op, Outcome, Write};
 use spoke_core::{Effect, Event};
 
-/// An event of a spoke.
 pub(super) fn event(event: &Event) -> String {
     match event {
         Event::Started { records, .. } => {
@@ -17,7 +16,6 @@ pub(super) fn event(event: &Event) -> String {
     }
 }
 
-/// What a spoke has its shell do.
 pub(super) fn effect(effect: &Effect) -> String {
     match effect {
         Effect::Send(message) => to_hub(message),
