@@ -1,5 +1,5 @@
-//! A replica that loses the others again and again while 200 MB are published, and one that missed all of a publish: what
-//! it costs the others, and how long until it has the log and the bodies.
+//! Benchmarks a lagging replica. Counts the elections caused by repeatedly partitioning a replica during 200 MB
+//! publishes, and measures how long a replica that missed a whole publish takes to get the log and the bodies.
 
 use std::time::{Duration, Instant};
 
@@ -9,22 +9,18 @@ use tests_wire::replicas::Replicas;
 
 use crate::show;
 
-/// Bundles of the repository, objects of each, and bytes of each of these: 200 MB that compress to half of it.
+/// The repository holds 200 MB in total, which compresses to about half.
 const BUNDLES: usize = 100;
 const OBJECTS: usize = 10;
 const OBJECT_BYTES: usize = 200_000;
-/// Below the shortest time after which a replica wants to lead, and above the longest.
+/// Partition lengths: below the minimum election timeout, and above the maximum.
 const SHORT: Duration = Duration::from_millis(300);
 const LONG: Duration = Duration::from_millis(1_500);
-/// Between two.
+/// The pause between partitions.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Longest wait for anything.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// Cuts a replica off so many times, half of them for long.
-///
-/// # Errors
-/// The hub fails or takes too long.
+/// Partitions a replica `cuts` times, alternating short and long partitions.
 pub(crate) fn run(cuts: usize) -> Result<()> {
     let files: Vec<(String, String)> = (0..BUNDLES).map(declaration).collect();
     let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (&**path, &**text)).collect();
@@ -50,30 +46,29 @@ pub(crate) fn run(cuts: usize) -> Result<()> {
     publishes.begin()?;
     publishes.end()?;
     let published = start.elapsed();
-    // Until nobody brings it anything by himself.
+    // Wait until the leader has stopped pushing bodies to the lagging replica.
     std::thread::sleep(Duration::from_secs(limits::STRAGGLER_SECS_MAX + 1));
     let (start, before) = (Instant::now(), fetched(&hub));
     hub.frail()?.ways.heal();
     hub.wait_level()?;
-    let level = start.elapsed();
+    let log_caught_up = start.elapsed();
     while fetched(&hub) < before + BUNDLES * OBJECTS {
-        ensure!(start.elapsed() < PATIENCE, "the bodies that were missed do not come");
+        ensure!(start.elapsed() < PATIENCE, "timed out waiting for the replica to fetch the missing bodies");
         std::thread::sleep(PAUSE / 10);
     }
-    let whole = start.elapsed();
+    let bodies_caught_up = start.elapsed();
     let [short, long] = elections;
     show(&[
         ("publishes of 200 MB", publishes.count.to_string()),
-        ("replica cut off for 0.3 s: times, elections", format!("{}, {short}", cuts.div_ceil(2))),
-        ("replica cut off for 1.5 s: times, elections", format!("{}, {long}", cuts / 2)),
-        ("published while one was cut off", format!("{:.1} s", published.as_secs_f64())),
-        ("  back -> has the whole log", format!("{:.1} s", level.as_secs_f64())),
-        ("  back -> has all bodies", format!("{:.1} s", whole.as_secs_f64())),
+        ("partitions of 0.3 s: count, elections", format!("{}, {short}", cuts.div_ceil(2))),
+        ("partitions of 1.5 s: count, elections", format!("{}, {long}", cuts / 2)),
+        ("publish with one replica partitioned", format!("{:.1} s", published.as_secs_f64())),
+        ("  healed -> has the whole log", format!("{:.1} s", log_caught_up.as_secs_f64())),
+        ("  healed -> has all bodies", format!("{:.1} s", bodies_caught_up.as_secs_f64())),
     ]);
     Ok(())
 }
 
-/// Nothing passes between a replica and the others.
 fn alone(hub: &Replicas, replica: usize) -> Result<()> {
     for other in (1..=3).filter(|other| *other != replica) {
         hub.frail()?.ways.cut(replica, other);
@@ -82,19 +77,19 @@ fn alone(hub: &Replicas, replica: usize) -> Result<()> {
     Ok(())
 }
 
-/// Bodies that replicas fetched, because they had missed them.
+/// The number of missed bodies that replicas have fetched.
 fn fetched(hub: &Replicas) -> usize {
     let logs = hub.logs();
     let lines = logs.lines().filter(|line| line.contains("fetched bodies from other replicas"));
     lines.filter_map(|line| line.split("bodies=").nth(1)?.split_whitespace().next()?.parse::<usize>().ok()).sum()
 }
 
-/// How often a replica began to lead.
+/// The number of leader elections so far.
 fn elected(hub: &Replicas) -> usize {
     hub.logs().matches("this replica leads\n").count()
 }
 
-/// One publish after the other.
+/// Runs publishes one after another.
 struct Publishes<'a> {
     hub: &'a Replicas,
     count: usize,
@@ -106,7 +101,7 @@ impl<'a> Publishes<'a> {
         Self { hub, count: 0, head: String::new() }
     }
 
-    /// Changes everything.
+    /// Commits a change to every object.
     fn begin(&mut self) -> Result<()> {
         self.count += 1;
         for bundle in 0..BUNDLES {
@@ -124,7 +119,7 @@ impl<'a> Publishes<'a> {
         Ok(status["sources"][0]["commit"] == *self.head)
     }
 
-    /// Begins the next one where none is under way.
+    /// Starts the next publish unless one is in progress.
     fn go_on(&mut self) -> Result<()> {
         if self.head.is_empty() || self.is_over()? { self.begin() } else { Ok(()) }
     }
@@ -132,7 +127,7 @@ impl<'a> Publishes<'a> {
     fn end(&self) -> Result<()> {
         let start = Instant::now();
         while !self.is_over()? {
-            ensure!(start.elapsed() < PATIENCE, "a publish does not end");
+            ensure!(start.elapsed() < PATIENCE, "timed out waiting for a publish");
             std::thread::sleep(PAUSE / 10);
         }
         Ok(())

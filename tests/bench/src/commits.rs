@@ -1,4 +1,4 @@
-//! What a commit that changes one bundle costs a hub that has many others to leave alone.
+//! Benchmarks a commit that changes one bundle, in a repository with one bundle and in one with many.
 
 use anyhow::Result;
 
@@ -8,7 +8,7 @@ use crate::stats::Times;
 
 /// Declared clusters; each runs every bundle.
 const CLUSTERS: usize = 1_000;
-/// Bundles of the large repository, and ConfigMaps of each.
+/// The number of bundles in the large repository, and of ConfigMaps per bundle.
 const BUNDLES: usize = 1_000;
 const OBJECTS: usize = 4;
 
@@ -19,34 +19,30 @@ struct Cost {
 }
 
 impl Cost {
-    fn push(&mut self, took: Took) {
-        self.at_rest.push(took.at_rest);
-        self.cpu.push(took.cpu);
+    fn push(&mut self, timing: Took) {
+        self.at_rest.push(timing.at_rest);
+        self.cpu.push(timing.cpu);
     }
 }
 
-/// Measures, and prints what it found.
-///
-/// # Errors
-/// A hub fails or takes too long.
 pub(crate) fn run(rounds: usize) -> Result<()> {
     let (small, _) = Lone::start(&files(1), &[])?;
     let (large, first) = Lone::start(&files(BUNDLES), &[])?;
     let (mut one, mut many) = (Cost::default(), Cost::default());
-    // In turns, so that both meet the same machine. The first round warms up.
+    // Alternate, so that both hubs see the same machine load. The first round is a warm-up.
     for round in 0..=rounds {
         let change = [object(0, 0, &format!("round-{round}"))];
-        let (lesser, greater) = (small.commit(&change)?, large.commit(&change)?);
+        let (small_timing, large_timing) = (small.commit(&change)?, large.commit(&change)?);
         if round > 0 {
-            one.push(lesser);
-            many.push(greater);
+            one.push(small_timing);
+            many.push(large_timing);
         }
     }
     let ratio = |many: &Times, one: &Times| format!("{:.2}", many.median() / one.median());
     show(&[
-        ("declared clusters, bundles of each", format!("{CLUSTERS}, 1 and {BUNDLES}")),
-        ("seen -> log at rest, 1 bundle", one.at_rest.to_string()),
-        ("seen -> log at rest, all bundles", many.at_rest.to_string()),
+        ("declared clusters, bundles per cluster", format!("{CLUSTERS}, 1 and {BUNDLES}")),
+        ("seen -> log idle, 1 bundle", one.at_rest.to_string()),
+        ("seen -> log idle, all bundles", many.at_rest.to_string()),
         ("  ratio of the medians", ratio(&many.at_rest, &one.at_rest)),
         ("hub's CPU for one commit, 1 bundle", one.cpu.to_string()),
         ("hub's CPU for one commit, all bundles", many.cpu.to_string()),
@@ -62,7 +58,7 @@ fn mib(hub: &Lone) -> Result<String> {
     Ok(format!("{:.0} MiB", hub.rss_bytes()? as f64 / 1024.0 / 1024.0))
 }
 
-/// The declarations of so many clusters, each with a variable `site` of its own.
+/// Declares `count` clusters, each with its own `site` variable.
 pub(crate) fn clusters(count: usize) -> (String, String) {
     let declaration = |cluster| {
         format!(
@@ -86,7 +82,7 @@ fn files(bundles: usize) -> Vec<(String, String)> {
     files
 }
 
-/// A ConfigMap with a value of each cluster's own.
+/// A ConfigMap whose content differs per cluster.
 fn object(bundle: usize, number: usize, value: &str) -> (String, String) {
     let text = format!(
         "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: object-{bundle}-{number}}}\n\

@@ -1,4 +1,4 @@
-//! A hub with many connected spokes, and its numbers.
+//! Starts a hub with many connected spokes, and reads its metrics.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -14,16 +14,15 @@ use crate::child::Child;
 use crate::metrics::Reading;
 use crate::{Shape, folder, log};
 
-/// Starts of spokes a second, below what a hub lets join.
+/// Below the hub's rate limit for joins.
 const JOINS_PER_SEC: u64 = 40;
-/// Longest wait for anything.
 const PATIENCE: Duration = Duration::from_secs(180);
-/// Between two looks at the hub's numbers: what the last ack may be off by.
+/// The interval between metric reads, which limits the precision of ack times.
 const POLL: Duration = Duration::from_millis(2);
-/// How long nothing may change before the fleet counts as at rest.
+/// How long the metrics must stay unchanged for the fleet to count as idle.
 const REST: Duration = Duration::from_millis(1_500);
 
-/// A hub, and spokes in processes of their own.
+/// A hub, and spokes in child processes.
 pub(crate) struct Connected {
     pub(crate) hub: Hub,
     pub(crate) spokes: Vec<Child>,
@@ -32,10 +31,7 @@ pub(crate) struct Connected {
     _dir: tempfile::TempDir,
 }
 
-/// Starts the spokes of a shape with a join token, and waits until all were started.
-///
-/// # Errors
-/// One of their processes does not start.
+/// Starts the spokes with a join token, and waits until all have started.
 pub(crate) fn spokes(shape: Shape, dir: &Path, token: &str) -> Result<Vec<Child>> {
     let file = dir.join("token");
     std::fs::write(&file, token.trim())?;
@@ -49,59 +45,46 @@ pub(crate) fn spokes(shape: Shape, dir: &Path, token: &str) -> Result<Vec<Child>
     };
     let mut spokes = shares.into_iter().map(start).collect::<Result<Vec<_>>>()?;
     for part in &mut spokes {
-        part.hear().context("the spokes do not start")?;
+        part.hear().context("the spokes failed to start")?;
     }
     Ok(spokes)
 }
 
 impl Connected {
-    /// Connects spokes to a hub that serves its numbers.
-    ///
-    /// # Errors
-    /// They do not start, or do not come to rest.
+    /// Connects spokes to a hub that serves metrics, and waits until the fleet is idle.
     pub(crate) async fn start(hub: Hub, shape: Shape) -> Result<Self> {
-        let (kept, dir) = folder()?;
+        let (temp_dir, dir) = folder()?;
         let metrics = log::metrics_address(&hub)?;
-        // Clusters that Git does not declare run something only where their token labels them.
+        // Clusters that Git does not declare get bundles only if their token gives them labels.
         let labels = [("bench".to_owned(), "true".to_owned())].into();
         let uses = u32::try_from(shape.spokes)?;
-        let ask = CreateJoinToken { labels, names: vec!["cluster-*".into()], uses, ttl_secs: 3600 };
-        let answer = hub.execute(Command::CreateJoinToken(ask)).await?;
+        let request = CreateJoinToken { labels, names: vec!["cluster-*".into()], uses, ttl_secs: 3600 };
+        let answer = hub.execute(Command::CreateJoinToken(request)).await?;
         let spokes = spokes(shape, &dir, &answer.token)?;
-        let connected = Self { hub, spokes, metrics, shape, _dir: kept };
+        let connected = Self { hub, spokes, metrics, shape, _dir: temp_dir };
         connected.until("all spokes are attached", |now| now.get("streams") == shape.spokes as u64)?;
         connected.rest()?;
         Ok(connected)
     }
 
-    /// The hub's numbers.
-    ///
-    /// # Errors
-    /// It does not answer.
     pub(crate) fn read(&self) -> Result<Reading> {
         Reading::take(self.metrics)
     }
 
-    /// Polls the hub's numbers until they are as wanted.
-    ///
-    /// # Errors
-    /// It takes too long.
-    pub(crate) fn until(&self, what: &str, wanted: impl Fn(&Reading) -> bool) -> Result<Reading> {
+    /// Polls the hub's metrics until `wanted` returns true.
+    pub(crate) fn until(&self, condition: &str, wanted: impl Fn(&Reading) -> bool) -> Result<Reading> {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let now = self.read()?;
             if wanted(&now) {
                 return Ok(now);
             }
-            ensure!(Instant::now() < deadline, "waited in vain for: {what}\n{now:#?}");
+            ensure!(Instant::now() < deadline, "timed out waiting until {condition}\n{now:#?}");
             std::thread::sleep(POLL);
         }
     }
 
-    /// Waits until nothing is applied or reported any more; tells when the last change was seen.
-    ///
-    /// # Errors
-    /// It takes too long.
+    /// Waits until applies and reports stop, and returns the time of the last change.
     pub(crate) fn rest(&self) -> Result<SystemTime> {
         let deadline = Instant::now() + PATIENCE;
         let state = |now: &Reading| (now.get("applied_index"), now.get("reports_total"), now.get("acks_total"));
@@ -112,23 +95,17 @@ impl Connected {
             if now != last {
                 (last, at, since) = (now, SystemTime::now(), Instant::now());
             }
-            ensure!(Instant::now() < deadline, "the fleet does not come to rest");
+            ensure!(Instant::now() < deadline, "timed out waiting for the fleet to become idle");
         }
         Ok(at)
     }
 
-    /// Tells all processes of spokes a word.
-    ///
-    /// # Errors
-    /// One of them ended.
-    pub(crate) fn tell(&mut self, word: &str) -> Result<()> {
-        self.spokes.iter_mut().try_for_each(|spokes| spokes.ask(word).map(drop))
+    /// Sends a command to every spoke process.
+    pub(crate) fn tell(&mut self, command: &str) -> Result<()> {
+        self.spokes.iter_mut().try_for_each(|spokes| spokes.ask(command).map(drop))
     }
 
-    /// Processor time of all spokes.
-    ///
-    /// # Errors
-    /// One of them ended.
+    /// The total CPU time of all spokes.
     pub(crate) fn spokes_cpu(&self) -> Result<Duration> {
         self.spokes.iter().map(|spokes| Ok(procfs::cpu_time(spokes.pid())?.own)).sum()
     }

@@ -1,4 +1,4 @@
-//! What is measured: a real hub over a real repository, and a fleet of real spokes.
+//! Benchmarks the delivery of a commit from a real hub and repository to a fleet of real spokes.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -10,57 +10,56 @@ use crate::connected::Connected;
 use crate::stats::Times;
 use crate::{Shape, log, reference, show};
 
-/// Time over which the hub is watched while nothing happens.
+/// How long the idle hub is measured.
 const IDLE: Duration = Duration::from_secs(10);
-/// Bundles of every cluster, and ConfigMaps of each.
+/// The number of bundles per cluster, and of ConfigMaps per bundle.
 const BUNDLES: usize = 5;
 const OBJECTS: usize = 4;
 
-/// What was measured of the fleet.
 #[derive(Default)]
 pub(crate) struct Figures {
-    /// From the commit being seen to the last spoke's ack.
+    /// From the hub seeing the commit to the last spoke's ack.
     pub(crate) last_ack: Times,
-    /// The same while clusters do not answer, so that nothing is applied before all have acked: in life the spokes
-    /// have machines of their own.
+    /// The same, with API requests blocked so that applies do not compete for CPU. In production, spokes run on other
+    /// machines.
     pub(crate) last_ack_alone: Times,
-    /// To the ack of half of them.
+    /// From seeing the commit until half of the spokes have acked.
     pub(crate) half_acked: Times,
-    /// To the commit being read and rendered.
+    /// From seeing the commit until it is rendered.
     pub(crate) prepared: Times,
-    /// To its publish being under way.
+    /// From seeing the commit until publishing starts.
     pub(crate) publishing: Times,
-    /// From the commit being made to it being seen.
+    /// From making the commit until the hub sees it.
     pub(crate) seen: Times,
-    /// To the last change of the log that it caused: all spokes applied and reported.
+    /// From seeing the commit to its last log entry, when all spokes have applied and reported.
     pub(crate) at_rest: Times,
-    /// The hub's processor time from the commit to that rest.
+    /// The hub's CPU time per commit.
     pub(crate) commit_cpu: Times,
-    /// Processor time of all spokes for the same.
+    /// The CPU time of all spokes per commit.
     pub(crate) spokes_cpu: Times,
-    /// Bytes that one commit sent to one spoke.
+    /// Bytes sent to one spoke per commit.
     pub(crate) delta_bytes: u64,
-    /// Reports that one commit drew from all spokes.
+    /// Reports from all spokes per commit.
     pub(crate) reports: u64,
-    /// Entries of the log that one commit cost.
+    /// Log entries per commit.
     pub(crate) entries: u64,
     /// Bytes of the record that a spoke writes before it acks.
     pub(crate) record_bytes: u64,
-    /// Memory of a hub that knows the fleet and has nobody connected, in bytes.
+    /// The hub's resident bytes with all clusters enrolled and none connected.
     pub(crate) rss_alone: u64,
-    /// With all connected, in bytes.
+    /// The hub's resident bytes with all clusters connected.
     pub(crate) rss_connected: u64,
-    /// With all connected, after the commits, less what the same hub had before anybody joined, in bytes.
+    /// The growth in resident bytes from before the first join until after the last commit.
     pub(crate) rss_used: u64,
-    /// Streams of `rss_connected` and `rss_used`.
+    /// The number of streams behind `rss_connected` and `rss_used`.
     pub(crate) streams: u64,
-    /// From the hub's return until all are attached again, in seconds.
+    /// From the hub's restart until all spokes have reconnected.
     pub(crate) back_secs: f64,
-    /// Bytes of content that their return cost.
+    /// Delta bytes sent because of those reconnects.
     pub(crate) back_bytes: u64,
-    /// The hub's processor time while nothing happens, in percent of one core.
+    /// The idle hub's CPU use, in percent of one core.
     pub(crate) idle_percent: f64,
-    /// That of the fetches that it starts, in percent of one core.
+    /// The CPU use of its Git fetches, in percent of one core.
     pub(crate) idle_fetch_percent: f64,
 }
 
@@ -78,47 +77,42 @@ impl Figures {
     }
 
     /// Prints the figures beside those of the reference.
-    pub(crate) fn show(&self, shape: Shape, bare: &reference::Figures) {
+    pub(crate) fn show(&self, shape: Shape, reference: &reference::Figures) {
         let kib = |bytes: u64| format!("{:.1} KiB", bytes as f64 / 1024.0);
         let mib = |bytes: u64| format!("{:.1} MiB", bytes as f64 / 1024.0 / 1024.0);
         show(&[
             ("clusters, commits", format!("{}, {}", shape.spokes, shape.rounds)),
             ("commit seen -> last acked", self.last_ack.to_string()),
-            ("bare tonic: sent -> last acked", bare.last_ack.to_string()),
-            ("ratio of the medians", format!("{:.2}", self.last_ack.median() / bare.last_ack.median())),
+            ("bare tonic: sent -> last acked", reference.last_ack.to_string()),
+            ("ratio of the medians", format!("{:.2}", self.last_ack.median() / reference.last_ack.median())),
             ("  the same, nothing applied meanwhile", self.last_ack_alone.to_string()),
-            ("  ratio of the medians", format!("{:.2}", self.last_ack_alone.median() / bare.last_ack.median())),
-            ("  of it: seen -> read and rendered", self.prepared.to_string()),
-            ("  of it: seen -> publishing", self.publishing.to_string()),
-            ("  of it: seen -> half acked", self.half_acked.to_string()),
-            ("commit made -> seen (poll of a second)", self.seen.to_string()),
-            ("seen -> log at rest, all reported", self.at_rest.to_string()),
+            ("  ratio of the medians", format!("{:.2}", self.last_ack_alone.median() / reference.last_ack.median())),
+            ("  stage: seen -> read and rendered", self.prepared.to_string()),
+            ("  stage: seen -> publishing", self.publishing.to_string()),
+            ("  stage: seen -> half acked", self.half_acked.to_string()),
+            ("commit made -> seen (polled every second)", self.seen.to_string()),
+            ("seen -> log idle, all reported", self.at_rest.to_string()),
             ("hub's CPU for one commit", self.commit_cpu.to_string()),
             ("spokes' CPU for one commit, all of them", self.spokes_cpu.to_string()),
-            ("reference's CPU for one broadcast", bare.cpu.to_string()),
-            ("reports of one commit, entries of the log", format!("{}, {}", self.reports, self.entries)),
+            ("reference's CPU for one broadcast", reference.cpu.to_string()),
+            ("reports, log entries per commit", format!("{}, {}", self.reports, self.entries)),
             ("delta bytes per spoke", format!("{} bytes", self.delta_bytes)),
             ("ledger record per spoke, before its ack", format!("{} bytes", self.record_bytes)),
-            ("hub's memory, nobody connected", mib(self.rss_alone)),
+            ("hub's memory, no spokes connected", mib(self.rss_alone)),
             ("hub's memory, all connected", mib(self.rss_connected)),
             ("  per connected stream", kib(self.rss_per_stream())),
             ("  per connected stream, after the commits", kib(self.rss_per_stream_used())),
-            ("reference's memory per connected stream", kib(bare.rss_per_stream)),
-            ("all attached again after a kill of the hub", format!("{:.2} s", self.back_secs)),
-            ("  delta bytes sent by that", format!("{} bytes", self.back_bytes)),
+            ("reference's memory per connected stream", kib(reference.rss_per_stream)),
+            ("all reconnected after a hub restart", format!("{:.2} s", self.back_secs)),
+            ("  delta bytes sent on reconnect", format!("{} bytes", self.back_bytes)),
             ("idle CPU of the hub, 10 s", format!("{:.2} % of a core", self.idle_percent)),
-            ("  its fetches of Git, each second", format!("{:.2} % of a core", self.idle_fetch_percent)),
+            ("  its Git fetches, one per second", format!("{:.2} % of a core", self.idle_fetch_percent)),
         ]);
     }
 }
 
-/// The fleet under measurement.
 struct Run(Connected);
 
-/// Starts the fleet, measures, and ends it.
-///
-/// # Errors
-/// A part of it fails or takes too long.
 pub(crate) async fn measure(shape: Shape) -> Result<Figures> {
     let files = files();
     let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect();
@@ -126,7 +120,7 @@ pub(crate) async fn measure(shape: Shape) -> Result<Figures> {
     let before = procfs::rss_bytes(hub.pid()?)?;
     let mut run = Run(Connected::start(hub, shape).await?);
     let mut figures = Figures { streams: shape.spokes as u64, ..Figures::default() };
-    // The first round warms up.
+    // The first round is a warm-up.
     run.commit(0, &mut Figures::default())?;
     for round in 1..=shape.rounds {
         run.commit(round, &mut figures)?;
@@ -167,7 +161,7 @@ fn config_map(bundle: usize, object: usize, value: &str) -> String {
 }
 
 impl Run {
-    /// Makes a commit and measures everything about it.
+    /// Makes a commit and measures its delivery.
     fn commit(&mut self, round: usize, figures: &mut Figures) -> Result<()> {
         self.0.tell("mark")?;
         let before = self.0.read()?;
@@ -178,7 +172,7 @@ impl Run {
         let half = SystemTime::now();
         self.0.until("all acked", |now| now.get("acks_total") - base >= all)?;
         let last = SystemTime::now();
-        let at_rest = self.0.rest()?;
+        let idle_at = self.0.rest()?;
         let after = self.0.read()?;
 
         let seen = log::of_commit(&self.0.hub, "saw a new head", &head)?;
@@ -188,7 +182,7 @@ impl Run {
         figures.publishing.push(since(log::after(&self.0.hub, "publishing", seen)?));
         figures.half_acked.push(since(half));
         figures.last_ack.push(since(last));
-        figures.at_rest.push(since(at_rest));
+        figures.at_rest.push(since(idle_at));
         figures.commit_cpu.push(procfs::cpu_time(self.0.hub.pid()?)?.own.saturating_sub(hub_cpu));
         figures.spokes_cpu.push(self.0.spokes_cpu()?.saturating_sub(spokes_cpu));
         figures.delta_bytes = (after.get("sync_delta_bytes_total") - before.get("sync_delta_bytes_total")) / all;
@@ -200,14 +194,14 @@ impl Run {
             writes += counted["writes"].as_u64().unwrap_or(0);
             bytes += counted["bytes"].as_u64().unwrap_or(0);
         }
-        ensure!(writes == all, "{writes} ledgers were written");
+        ensure!(writes == all, "expected one ledger write per spoke, got {writes}");
         figures.record_bytes = bytes / all;
         Ok(())
     }
 
-    /// Makes a commit that is stored and acked while no cluster answers, and lets them answer afterwards.
+    /// Measures a commit while API requests are blocked, then unblocks them.
     fn commit_alone(&mut self, round: usize, figures: &mut Figures) -> Result<()> {
-        self.0.tell("hold")?;
+        self.0.tell("block")?;
         let base = self.0.read()?.get("acks_total");
         let (head, _) = self.change(round)?;
         let all = self.0.shape.spokes as u64;
@@ -215,11 +209,11 @@ impl Run {
         let last = SystemTime::now();
         let seen = log::of_commit(&self.0.hub, "saw a new head", &head)?;
         figures.last_ack_alone.push(last.duration_since(seen).unwrap_or_default());
-        self.0.tell("let")?;
+        self.0.tell("unblock")?;
         self.0.rest().map(drop)
     }
 
-    /// Commits a change of one object of one bundle: its id, and when it was made.
+    /// Commits a change to one object, and returns the commit id and time.
     fn change(&self, round: usize) -> Result<(String, SystemTime)> {
         let bundle = round % BUNDLES;
         let path = format!("bundle-{bundle}/object-0.yaml");
@@ -238,7 +232,7 @@ impl Run {
         Ok(())
     }
 
-    /// Kills the hub, looks at it without anybody connected, and lets the fleet come back.
+    /// Restarts the hub, measures it with no spokes connected, and lets them reconnect.
     fn restart(&mut self, figures: &mut Figures) -> Result<()> {
         for spokes in &self.0.spokes {
             spokes.signal(libc::SIGSTOP)?;

@@ -1,31 +1,30 @@
-//! What it costs to have entries in the replicated log, on one replica and on three, against a file that is written and
-//! synced as often.
+//! Benchmarks appending to the replicated log with one and three replicas, against writing and syncing a plain file.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use parking_lot::Mutex;
 use hub_raft::{Lane, Leader, Machine, Network, Options, Raft, Stop, Unanswered};
 use tokio::task::JoinSet;
 
 use crate::stats::Times;
 use crate::{folder, show};
 
-/// Bytes of an entry: a report or a small move.
+/// About the size of a report or a small move.
 const ENTRY_BYTES: usize = 256;
-/// Entries of one writer.
+/// The number of entries in the single-writer run.
 const ALONE: usize = 2_000;
-/// Writers at once, and entries of each.
+/// The number of concurrent writers, and of entries per writer.
 const WRITERS: usize = 1_000;
 const EACH: usize = 20;
-/// Longest wait for a leader.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// It counts its entries.
+/// A state machine that counts its entries.
 #[derive(Clone, Default)]
 struct Count(u64);
 
@@ -40,62 +39,57 @@ impl Machine for Count {
     }
 
     fn restore(bytes: &[u8]) -> Result<Self, Stop> {
-        let bytes = bytes.try_into().map_err(|_| Stop("no count".to_owned()))?;
+        let bytes = bytes.try_into().map_err(|_| Stop("the snapshot is not a counter".to_owned()))?;
         Ok(Self(u64::from_be_bytes(bytes)))
     }
 }
 
-/// The ways between replicas of this process.
+/// An in-process network between replicas.
 #[derive(Clone, Default)]
 struct Wires(Arc<Mutex<BTreeMap<u64, Raft<Count>>>>);
 
-/// One replica's end.
+/// One replica's connection to that network.
 #[derive(Clone)]
 struct End(Wires, u64);
 
 impl Network for End {
     async fn call(&self, to: u64, address: &str, _: Lane, message: Vec<u8>) -> Result<Vec<u8>, Unanswered> {
-        let target = self.0.0.lock().unwrap_or_else(PoisonError::into_inner).get(&to).cloned();
+        let target = self.0.0.lock().get(&to).cloned();
         let gone = || Unanswered::Unreachable(format!("{address} is down"));
         target.ok_or_else(gone)?.answer(self.1, &message).await.ok_or_else(gone)
     }
 }
 
-/// What a log did.
 struct Log {
     alone: Times,
-    /// Entries a second, of all writers together.
+    /// Entries per second, from all writers together.
     many: f64,
 }
 
-/// Measures, and prints what it found.
-///
-/// # Errors
-/// A log fails.
 pub(crate) async fn run() -> Result<()> {
-    let (_kept, dir) = folder()?;
+    let (_temp_dir, dir) = folder()?;
     let (one, three) = (log_of(1, &dir.join("one")).await?, log_of(3, &dir.join("three")).await?);
     let file = File::create(dir.join("reference"))?;
-    let (mut bare, entry) = (Times::default(), vec![7; ENTRY_BYTES]);
+    let (mut reference, entry) = (Times::default(), vec![7; ENTRY_BYTES]);
     for _ in 0..ALONE {
         let start = Instant::now();
         append(&file, &entry)?;
-        bare.push(start.elapsed());
+        reference.push(start.elapsed());
     }
     let (all, start) = (entry.repeat(WRITERS), Instant::now());
     for _ in 0..EACH {
         append(&file, &all)?;
     }
     let grouped = (WRITERS * EACH) as f64 / start.elapsed().as_secs_f64();
-    let ratio = |log: &Log| format!("{:.1}", log.alone.median() / bare.median());
-    let share = |log: &Log| format!("{:.0} a second, {:.1} % of it", log.many, 100.0 * log.many / grouped);
+    let ratio = |log: &Log| format!("{:.1}", log.alone.median() / reference.median());
+    let share = |log: &Log| format!("{:.0} per second, {:.1} % of the file", log.many, 100.0 * log.many / grouped);
     show(&[
-        ("one writer: a file, written and synced", micros(&bare)),
+        ("one writer: a file, written and synced", micros(&reference)),
         ("one writer: an entry on one replica", micros(&one.alone)),
         ("  ratio", ratio(&one)),
         ("one writer: an entry on three replicas", micros(&three.alone)),
         ("  ratio", ratio(&three)),
-        ("1,000 writers: a file, synced once for all", format!("{grouped:.0} a second")),
+        ("1,000 writers: a file, synced once for all", format!("{grouped:.0} per second")),
         ("1,000 writers: entries on one replica", share(&one)),
         ("1,000 writers: entries on three replicas", share(&three)),
     ]);
@@ -108,17 +102,17 @@ fn micros(times: &Times) -> String {
 
 fn append(mut file: &File, bytes: &[u8]) -> Result<()> {
     file.write_all(bytes)?;
-    file.sync_data().context("the reference cannot be synced")
+    file.sync_data().context("cannot sync the reference file")
 }
 
 async fn log_of(replicas: usize, dir: &Path) -> Result<Log> {
-    let wires = Wires::default();
+    let network = Wires::default();
     let mut leader: Option<Raft<Count>> = None;
     for number in 0..replicas {
         let dir = dir.join(number.to_string());
         let id = if leader.is_none() { hub_raft::found(&dir)? } else { hub_raft::join(&dir)? };
-        let raft = Raft::open(&dir, Count::default(), End(wires.clone(), id), Options::default()).await?;
-        wires.0.lock().unwrap_or_else(PoisonError::into_inner).insert(id, raft.clone());
+        let raft = Raft::open(&dir, Count::default(), End(network.clone(), id), Options::default()).await?;
+        network.0.lock().insert(id, raft.clone());
         match &leader {
             Some(leader) => {
                 leader.admit(id, &format!("replica-{number}")).await?;
@@ -127,17 +121,17 @@ async fn log_of(replicas: usize, dir: &Path) -> Result<Log> {
             None => {
                 let mut leads = raft.leader();
                 let leads = leads.wait_for(|leads| matches!(leads, Leader::This { .. }));
-                drop(tokio::time::timeout(PATIENCE, leads).await.context("nobody leads")??);
+                drop(tokio::time::timeout(PATIENCE, leads).await.context("no leader was elected")??);
                 leader = Some(raft);
             }
         }
     }
     let leader = leader.context("no replica")?;
-    let mut alone = Times::default();
+    let mut single_writer = Times::default();
     for _ in 0..ALONE {
         let start = Instant::now();
         leader.propose(vec![7; ENTRY_BYTES]).await?;
-        alone.push(start.elapsed());
+        single_writer.push(start.elapsed());
     }
     let (mut writers, start) = (JoinSet::new(), Instant::now());
     for _ in 0..WRITERS {
@@ -152,11 +146,11 @@ async fn log_of(replicas: usize, dir: &Path) -> Result<Log> {
     while let Some(written) = writers.join_next().await {
         written??;
     }
-    let many = (WRITERS * EACH) as f64 / start.elapsed().as_secs_f64();
+    let entries_per_sec = (WRITERS * EACH) as f64 / start.elapsed().as_secs_f64();
     let all: Vec<_> =
-        std::mem::take(&mut *wires.0.lock().unwrap_or_else(PoisonError::into_inner)).into_values().collect();
+        std::mem::take(&mut *network.0.lock()).into_values().collect();
     for raft in all {
         raft.shutdown().await;
     }
-    Ok(Log { alone, many })
+    Ok(Log { alone: single_writer, many: entries_per_sec })
 }

@@ -1,5 +1,5 @@
-//! The leader of a hub of three is killed again and again, under connected spokes and a commit every second: how long
-//! until the next write is answered, and until the last spoke is attached again. No answered write may be lost.
+//! Benchmarks leader failover with three replicas, connected spokes and one commit per second. Measures the time until
+//! the next write succeeds and until all spokes have reconnected, and checks that no acknowledged write is lost.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,14 +23,13 @@ use crate::child::Child;
 use crate::stats::Times;
 use crate::{Shape, connected, folder, show};
 
-/// Longest wait for one answer; another replica is asked then.
+/// How long to wait for one replica before trying another.
 const ANSWER: Duration = Duration::from_secs(5);
-/// Between two tries, and between two looks at who is attached.
+/// The interval between retries and between status checks.
 const POLL: Duration = Duration::from_millis(10);
-/// Longest wait for anything.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// After all have joined, until nothing more follows from it; and how long is looked at then.
+/// The wait after all spokes have joined, and the length of the idle measurement that follows.
 const REST: Duration = Duration::from_secs(15);
 const IDLE: Duration = Duration::from_secs(30);
 
@@ -41,19 +40,16 @@ metadata: {name: web}
 spec: {path: web, namespace: shop, targets: [{name: all, selector: {}}]}
 ";
 
-/// Kills so many leaders.
-///
-/// # Errors
-/// A part of it fails or takes too long, or something is lost.
+/// Kills the leader `kills` times.
 pub(crate) async fn run(shape: Shape, kills: usize) -> Result<()> {
-    let (_kept, dir) = folder()?;
+    let (_temp_dir, dir) = folder()?;
     let mut hub = Replicas::start(3, &[("drover.yaml", BUNDLE), ("web/web.yaml", &config_map("web", "first"))])?;
     let _spokes = spokes(&hub, shape, &dir)?;
     attached(&hub, shape.spokes)?;
     std::thread::sleep(REST);
     let idle = idle(&hub)?;
     let commits = Commits::begin(hub.fleet.repo.dir().to_path_buf())?;
-    let (mut answered, mut back) = (Times::default(), Times::default());
+    let (mut answered, mut reconnected) = (Times::default(), Times::default());
     for number in 0..kills {
         let (leader, operators) = (hub.leader()?, Operators::connect(&hub).await?);
         let killed = Instant::now();
@@ -61,9 +57,9 @@ pub(crate) async fn run(shape: Shape, kills: usize) -> Result<()> {
         operators.write(&format!("write {number}")).await?;
         answered.push(killed.elapsed());
         attached(&hub, shape.spokes)?;
-        back.push(killed.elapsed());
+        reconnected.push(killed.elapsed());
         hub.begin(leader)?;
-        hub.wait_for("all are there again", |all| all.iter().all(|one| one["answers"] == true))?;
+        hub.wait_for("all replicas are reachable", |all| all.iter().all(|one| one["answers"] == true))?;
         kept(&hub, number)?;
     }
     let commits = commits.end()?;
@@ -72,18 +68,18 @@ pub(crate) async fn run(shape: Shape, kills: usize) -> Result<()> {
         ("leaders killed, clusters, commits", format!("{kills}, {}, {commits}", shape.spokes)),
         ("idle CPU of the three replicas together", format!("{:.1} % of a core", idle * 100.0)),
         ("leader killed -> next write answered", shown(&answered)),
-        ("leader killed -> last spoke attached", shown(&back)),
+        ("leader killed -> last spoke attached", shown(&reconnected)),
         ("answered writes lost", "0".to_owned()),
     ]);
     Ok(())
 }
 
-/// The part of a core that all replicas take while nothing happens.
+/// The fraction of one core that all replicas use while idle.
 fn idle(hub: &Replicas) -> Result<f64> {
-    let taken = || (1..=3).map(|number| Ok(procfs::cpu_time(hub.pid(number)?)?.own)).sum::<Result<Duration>>();
-    let before = taken()?;
+    let cpu_time = || (1..=3).map(|number| Ok(procfs::cpu_time(hub.pid(number)?)?.own)).sum::<Result<Duration>>();
+    let before = cpu_time()?;
     std::thread::sleep(IDLE);
-    Ok(taken()?.saturating_sub(before).as_secs_f64() / IDLE.as_secs_f64())
+    Ok(cpu_time()?.saturating_sub(before).as_secs_f64() / IDLE.as_secs_f64())
 }
 
 fn spokes(hub: &Replicas, shape: Shape, dir: &Path) -> Result<Vec<Child>> {
@@ -93,13 +89,13 @@ fn spokes(hub: &Replicas, shape: Shape, dir: &Path) -> Result<Vec<Child>> {
     connected::spokes(shape, dir, &token)
 }
 
-/// Waits until the replicas that answer have so many streams among them.
+/// Waits until the reachable replicas have `spokes` streams in total.
 fn attached(hub: &Replicas, spokes: usize) -> Result<()> {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let members = hub.members().unwrap_or_default();
-        let living = members.iter().filter(|one| one["answers"] == true);
-        let streams: u64 = living.filter_map(|one| one["clusters"].as_u64()).sum();
+        let reachable = members.iter().filter(|one| one["answers"] == true);
+        let streams: u64 = reachable.filter_map(|one| one["clusters"].as_u64()).sum();
         if streams >= spokes as u64 {
             return Ok(());
         }
@@ -108,16 +104,16 @@ fn attached(hub: &Replicas, spokes: usize) -> Result<()> {
     }
 }
 
-/// Whether the last write is there, once.
+/// Checks that a write appears exactly once in the audit log.
 fn kept(hub: &Replicas, number: usize) -> Result<()> {
     let audit: Json = serde_json::from_str(&hub.fleet.drover(&["get", "audit", "-o", "json"])?)?;
     let lines = audit["audit"].as_array().context("no audit")?;
     let count = lines.iter().filter(|line| line["why"] == format!("write {number}")).count();
-    ensure!(count == 1, "write {number} was answered, and is there {count} times");
+    ensure!(count == 1, "write {number} was acknowledged, but appears {count} times in the audit log");
     Ok(())
 }
 
-/// An operator at each replica.
+/// An operator connection to each replica.
 struct Operators(Vec<ControlClient<Channel>>);
 
 impl Operators {
@@ -127,14 +123,14 @@ impl Operators {
         let mut all = Vec::new();
         for address in &context.addresses {
             let mut client = ControlClient::new(channel(&context, address, Some(&own))?);
-            // So that the connection stands.
+            // Establish the connection before the measurement.
             client.status(proto_wire::control::StatusRequest::default()).await?;
             all.push(client);
         }
         Ok(Self(all))
     }
 
-    /// Writes something, at whichever replica takes it; repeated, it is one write.
+    /// Tries each replica until one accepts the write. The request id makes retries idempotent.
     async fn write(&self, reason: &str) -> Result<()> {
         let token = CreateJoinToken { names: vec!["nobody".into()], uses: 1, ..CreateJoinToken::default() };
         let request = ExecuteRequest {
@@ -156,7 +152,7 @@ impl Operators {
     }
 }
 
-/// Somebody who commits every second.
+/// A thread that commits once per second.
 struct Commits {
     ends: Arc<AtomicBool>,
     thread: JoinHandle<Result<usize>>,
@@ -164,11 +160,11 @@ struct Commits {
 
 impl Commits {
     fn begin(repo: PathBuf) -> Result<Self> {
-        let (repo, ends) = (Repo::new(repo)?, Arc::new(AtomicBool::new(false)));
-        let is_over = Arc::clone(&ends);
+        let (repo, stop) = (Repo::new(repo)?, Arc::new(AtomicBool::new(false)));
+        let should_stop = Arc::clone(&stop);
         let thread = std::thread::spawn(move || {
             let mut count = 0;
-            while !is_over.load(Ordering::Relaxed) {
+            while !should_stop.load(Ordering::Relaxed) {
                 repo.write("web/web.yaml", &config_map("web", &count.to_string()))?;
                 repo.commit("another")?;
                 count += 1;
@@ -176,11 +172,11 @@ impl Commits {
             }
             Ok(count)
         });
-        Ok(Self { ends, thread })
+        Ok(Self { ends: stop, thread })
     }
 
     fn end(self) -> Result<usize> {
         self.ends.store(true, Ordering::Relaxed);
-        self.thread.join().map_err(|_| anyhow::anyhow!("whoever commits panicked"))?
+        self.thread.join().map_err(|_| anyhow::anyhow!("the commit thread panicked"))?
     }
 }

@@ -1,4 +1,4 @@
-//! What the hub's log tells, and when by this machine's clock.
+//! Reads timestamps and the metrics address from the hub's JSON log.
 
 use std::net::SocketAddr;
 use std::time::SystemTime;
@@ -7,47 +7,35 @@ use anyhow::{Context as _, Result, bail};
 use serde_json::Value as Json;
 use tests_wire::hub::Hub;
 
-/// Arguments that make the hub log what is read here, and count.
+/// Arguments that enable metrics and JSON logs.
 pub(crate) const ARGS: [&str; 4] = ["--metrics", "127.0.0.1:0", "--log-format", "json"];
 
-/// The lines of the hub's log, of its last start.
+/// The hub's log lines since its last start.
 fn lines(hub: &Hub) -> Vec<Json> {
     hub.fleet.hub_log().lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
 }
 
-/// From the hub's first line of output, of its last start.
-///
-/// # Errors
-/// It serves no metrics.
+/// The metrics address from the hub's latest ready line.
 pub(crate) fn metrics_address(hub: &Hub) -> Result<SocketAddr> {
     let ready = lines(hub).into_iter().rev().find(|line| line["ready"] == true).context("the hub is not ready")?;
     Ok(ready["metrics"].as_str().context("the hub serves no metrics")?.parse()?)
 }
 
-/// When the hub logged a line about a commit.
-///
-/// # Errors
-/// It did not.
+/// When the hub logged `message` for a commit.
 pub(crate) fn of_commit(hub: &Hub, message: &str, commit: &str) -> Result<SystemTime> {
-    let is_it = |line: &Json| line["fields"]["message"] == message && line["fields"]["commit"] == commit;
-    let line = lines(hub).into_iter().find(is_it);
+    let is_match = |line: &Json| line["fields"]["message"] == message && line["fields"]["commit"] == commit;
+    let line = lines(hub).into_iter().find(is_match);
     time_of(&line.with_context(|| format!("the hub never logged {message:?} about {commit}"))?)
 }
 
-/// When all of a commit was read and rendered.
-///
-/// # Errors
-/// It was not.
+/// When the hub finished rendering a commit.
 pub(crate) fn rendered(hub: &Hub, commit: &str) -> Result<SystemTime> {
-    let is_it = |line: &Json| line["fields"]["under_way"] == 0 && line["fields"]["commit"] == commit;
-    let line = lines(hub).into_iter().find(is_it);
+    let is_match = |line: &Json| line["fields"]["under_way"] == 0 && line["fields"]["commit"] == commit;
+    let line = lines(hub).into_iter().find(is_match);
     time_of(&line.with_context(|| format!("the hub never rendered all of {commit}"))?)
 }
 
-/// When the hub first logged a line after a moment.
-///
-/// # Errors
-/// It did not.
+/// When the hub first logged `message` at or after `moment`.
 pub(crate) fn after(hub: &Hub, message: &str, moment: SystemTime) -> Result<SystemTime> {
     for line in lines(hub).into_iter().filter(|line| line["fields"]["message"] == message) {
         let time = time_of(&line)?;
@@ -59,6 +47,6 @@ pub(crate) fn after(hub: &Hub, message: &str, moment: SystemTime) -> Result<Syst
 }
 
 fn time_of(line: &Json) -> Result<SystemTime> {
-    let time: jiff::Timestamp = line["timestamp"].as_str().context("a line without a time")?.parse()?;
+    let time: jiff::Timestamp = line["timestamp"].as_str().context("a log line has no timestamp")?.parse()?;
     Ok(time.into())
 }

@@ -1,4 +1,4 @@
-//! A hub that reads a large repository while no cluster is connected: what a commit costs it, and nothing else.
+//! Runs a hub with no connected clusters, to measure the cost of a commit in isolation.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime};
@@ -10,50 +10,41 @@ use tests_wire::procfs;
 use crate::log;
 use crate::metrics::Reading;
 
-/// Longest wait for anything.
 const PATIENCE: Duration = Duration::from_secs(600);
-/// Between two looks at the hub: what a time may be off by.
+/// The polling interval, which limits the precision of the timings.
 const POLL: Duration = Duration::from_millis(10);
-/// How long the hub's log may not grow before it counts as at rest.
+/// How long the replicated log must stay unchanged for the hub to count as idle.
 const REST: Duration = Duration::from_secs(3);
 
-/// The hub, and where it counts.
 pub(crate) struct Lone {
-    /// Its process.
     pub(crate) hub: Hub,
     metrics: SocketAddr,
 }
 
-/// What one commit took.
+/// The timings of one commit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Took {
-    /// From the commit being seen to it being read and rendered.
+    /// From seeing the commit until it is rendered.
     pub(crate) read: Duration,
-    /// To the last entry of the log that it caused.
+    /// From seeing the commit to its last log entry.
     pub(crate) at_rest: Duration,
-    /// The hub's processor time from the commit to that rest, in the hub's own process.
+    /// The hub's CPU time for the commit, excluding child processes.
     pub(crate) cpu: Duration,
 }
 
 impl Lone {
-    /// Starts a hub over a repository with these files, and waits until it has read and published them.
-    ///
-    /// # Errors
-    /// It does not start, or never publishes.
+    /// Starts a hub on a repository with these files, and waits until it has published them.
     pub(crate) fn start(files: &[(String, String)], args: &[&str]) -> Result<(Self, Took)> {
         let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect();
         let args = [&log::ARGS[..], args].concat();
         let hub = Hub::start_with_args(&files, &args)?;
-        let lone = Self { metrics: log::metrics_address(&hub)?, hub };
-        let head = lone.hub.head()?;
-        let took = lone.took(&head, Duration::ZERO)?;
-        Ok((lone, took))
+        let standalone = Self { metrics: log::metrics_address(&hub)?, hub };
+        let head = standalone.hub.head()?;
+        let timing = standalone.took(&head, Duration::ZERO)?;
+        Ok((standalone, timing))
     }
 
-    /// Writes files, commits them, and waits until what follows from them is in the log.
-    ///
-    /// # Errors
-    /// Git fails, or the hub never publishes it.
+    /// Commits files and waits until the hub has published them.
     pub(crate) fn commit(&self, files: &[(String, String)]) -> Result<Took> {
         for (path, text) in files {
             self.hub.fleet.repo.write(path, text)?;
@@ -63,24 +54,16 @@ impl Lone {
         self.took(&head, before)
     }
 
-    /// Where the repository is.
     #[must_use]
     pub(crate) fn repository(&self) -> &std::path::Path {
         self.hub.fleet.repo.dir()
     }
 
-    /// What the hub has counted under a name since it was first started.
-    ///
-    /// # Errors
-    /// It does not run.
+    /// The current value of a metric.
     pub(crate) fn counted(&self, name: &str) -> Result<u64> {
         Reading::take(self.metrics).map(|now| now.get(name))
     }
 
-    /// The hub's memory, in bytes.
-    ///
-    /// # Errors
-    /// It does not run.
     pub(crate) fn rss_bytes(&self) -> Result<u64> {
         procfs::rss_bytes(self.hub.pid()?)
     }
@@ -88,16 +71,16 @@ impl Lone {
     fn took(&self, head: &str, cpu_before: Duration) -> Result<Took> {
         let read = self.logged(|| log::rendered(&self.hub, head))?;
         self.logged(|| log::after(&self.hub, "publishing", read))?;
-        let rest = self.rest()?;
+        let idle_at = self.rest()?;
         let seen = log::of_commit(&self.hub, "saw a new head", head)?;
         Ok(Took {
             read: read.duration_since(seen).unwrap_or_default(),
-            at_rest: rest.duration_since(seen).unwrap_or_default(),
+            at_rest: idle_at.duration_since(seen).unwrap_or_default(),
             cpu: procfs::cpu_time(self.hub.pid()?)?.own.saturating_sub(cpu_before),
         })
     }
 
-    /// Waits for a line of the hub's log.
+    /// Waits for a log line and returns its time.
     fn logged(&self, line: impl Fn() -> Result<SystemTime>) -> Result<SystemTime> {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -109,7 +92,7 @@ impl Lone {
         }
     }
 
-    /// Waits until the replicated log no longer grows; tells when it last did.
+    /// Waits until the replicated log stops growing, and returns the time of its last entry.
     fn rest(&self) -> Result<SystemTime> {
         let deadline = Instant::now() + PATIENCE;
         let state = || Reading::take(self.metrics).map(|now| now.get("applied_index"));
@@ -120,7 +103,7 @@ impl Lone {
             if now != last {
                 (last, at, since) = (now, SystemTime::now(), Instant::now());
             }
-            ensure!(Instant::now() < deadline, "the hub does not come to rest");
+            ensure!(Instant::now() < deadline, "timed out waiting for the hub to become idle");
         }
         Ok(at)
     }

@@ -1,8 +1,7 @@
-//! What Drover's speed is held to, each figure against a reference that is taken in the same run: how long a commit
-//! takes to reach every connected cluster, what it costs beside many other bundles, the first read of a large
-//! repository, charts a second, a push until it is applied in real clusters, and what a spoke costs its cluster.
+//! Drover's benchmarks. They cover commit delivery, failover, the replicated log, planning, large repositories, Helm
+//! rendering and a spoke's resource use. Most compare with a reference measured in the same run.
 //!
-//! `make bench` runs everything in the release profile. Hubs, spokes and references are processes of their own.
+//! `make bench` runs all of them in the release profile. Hubs, spokes and references run as separate processes.
 
 mod behind;
 mod child;
@@ -31,82 +30,81 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use clap::{Parser, Subcommand, ValueEnum};
 
-/// Measures Drover against references
+/// Benchmark Drover against reference implementations
 #[derive(Parser)]
 struct Args {
-    /// What to measure [default: everything]
+    /// Benchmarks to run [default: all]
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Measure>,
-    /// Connected clusters of `delivery`
+    /// Number of connected clusters in `delivery` and `failover`
     #[arg(long, default_value_t = 1000)]
     spokes: usize,
-    /// Connected clusters of `waves`
+    /// Number of connected clusters in `waves`
     #[arg(long, default_value_t = 5000)]
     wave: usize,
-    /// Processes that they share
+    /// Number of processes that run the spokes
     #[arg(long, default_value_t = 2)]
     processes: usize,
-    /// Commits to measure of each thing, and runs of its reference
+    /// Number of measured commits, and of reference runs, per benchmark
     #[arg(long, default_value_t = 11)]
     rounds: usize,
-    /// Objects of each run of `spoke`
+    /// Number of objects in each run of `spoke`
     #[arg(long, value_delimiter = ',', default_value = "1000,10000", value_parser = clap::value_parser!(u32).range(50..=50_000))]
     objects: Vec<u32>,
-    /// Kinds that they are of
+    /// Number of object kinds in `spoke`
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u8).range(1..=10))]
     kinds: u8,
-    /// Seconds that an idle spoke is looked at
+    /// Seconds for which an idle spoke is measured
     #[arg(long, default_value_t = 180)]
     idle_secs: u64,
-    /// Leaders that `failover` kills, and times that `behind` cuts a replica off
+    /// Number of leader kills in `failover`, and of partitions in `behind`
     #[arg(long, default_value_t = 100)]
     kills: usize,
     #[command(subcommand)]
     part: Option<Part>,
 }
 
-/// What can be measured.
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 enum Measure {
-    /// A commit until a thousand clusters have acked it, against bare tonic
+    /// Time from a commit until 1,000 clusters have acked it, against plain tonic
     Delivery,
-    /// The leader of three killed under a thousand connected clusters, until all goes on
+    /// Recovery time after killing the leader of three replicas, with 1,000 connected clusters
     Failover,
-    /// A replica cut off again and again while 200 MB are published, and one that missed them
+    /// Elections and catch-up time when a replica is partitioned during 200 MB publishes
     Behind,
-    /// An entry of the replicated log, against a file that is written and synced
+    /// Latency and throughput of the replicated log, against a synced file
     Entries,
-    /// A hub with a million pairs of bundle and cluster that starts again
+    /// Restart time of a hub with 1,000 bundles on 1,000 clusters
     Restart,
-    /// The planner for one report and one second, beside 10,000 clusters with 100 bundles
+    /// Planning time per report and per clock tick, with 10,000 clusters and 100 bundles
     Planner,
-    /// A wave of 5,000 connected clusters, from somebody's word to the last one that is Healthy, against no waves
+    /// Time from approving a wave of 5,000 clusters until all are Healthy, against no waves
     Waves,
-    /// A commit to one of 1,000 bundles for 1,000 clusters, against one bundle
+    /// Cost of a commit to one of 1,000 bundles on 1,000 clusters, against a single bundle
     Commits,
-    /// The first read of 100,000 files, against Git alone
+    /// Time for the first read of 100,000 files, against plain Git
     Reading,
-    /// Charts rendered a second, against bare Helm
+    /// Charts rendered per second, against plain Helm
     Renders,
-    /// A push until it is applied in four real clusters, against a bare program
+    /// Time from a push until it is applied in four real clusters, against a minimal program
     Push,
-    /// What a spoke costs on a real API server, idle and busy, against a bare loop
+    /// Resource use of an idle and a busy spoke on a real API server, against a minimal apply loop
     Spoke,
 }
 
-/// The parts that this program starts itself as.
+/// Subcommands that this program uses to start its child processes.
 #[derive(Subcommand)]
 #[command(hide = true)]
 enum Part {
-    /// Some of the fleet's spokes.
+    /// Run a share of the spokes
     Spokes(spokes::Args),
-    /// The server of the reference.
+    /// Run the reference server
     ReferenceServer(reference::server::Args),
-    /// Some of the reference's clients.
+    /// Run a share of the reference clients
     ReferenceClients(reference::clients::Args),
 }
 
-/// The shape of a run.
+/// The size of a run.
 #[derive(Clone, Copy)]
 struct Shape {
     spokes: usize,
@@ -115,7 +113,7 @@ struct Shape {
 }
 
 impl Shape {
-    /// First number and count of each process's share.
+    /// The first spoke number and the spoke count for each process.
     fn shares(self) -> Vec<(usize, usize)> {
         let each = self.spokes.div_ceil(self.processes);
         (0..self.spokes).step_by(each.max(1)).map(|first| (first, each.min(self.spokes - first))).collect()
@@ -175,7 +173,7 @@ fn runtime(threads: usize) -> Result<tokio::runtime::Runtime> {
     builder.worker_threads(threads).enable_all().build().context("start the runtime")
 }
 
-/// Prints what was measured, one figure a line.
+/// Prints one result per line.
 #[allow(clippy::print_stdout, reason = "the figures are what this program is for")]
 fn show(lines: &[(&str, String)]) {
     for (name, value) in lines {
@@ -183,7 +181,7 @@ fn show(lines: &[(&str, String)]) {
     }
 }
 
-/// A folder for all files of a run; it goes with the run.
+/// Creates a temporary folder, which is deleted when the returned guard is dropped.
 fn folder() -> Result<(tempfile::TempDir, PathBuf)> {
     let dir = tempfile::tempdir().context("cannot make a temporary folder")?;
     let path = dir.path().to_path_buf();

@@ -1,4 +1,4 @@
-//! The numbers that the hub counts, as Prometheus would read them.
+//! Scrapes the hub's Prometheus metrics.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -7,25 +7,21 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 
-/// One reading: value by name, without the prefix of the program.
+/// One scrape: values by metric name, without the `drover_hub_` prefix.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reading(BTreeMap<String, f64>);
 
 impl Reading {
-    /// Reads all numbers at an address.
-    ///
-    /// # Errors
-    /// Nobody answers there.
     pub(crate) fn take(address: SocketAddr) -> Result<Self> {
-        let mut socket = TcpStream::connect(address).context("no metrics are served")?;
+        let mut socket = TcpStream::connect(address).context("cannot connect to the metrics endpoint")?;
         socket.set_read_timeout(Some(Duration::from_secs(10)))?;
         socket.write_all(b"GET /metrics HTTP/1.1\r\nHost: hub\r\nConnection: close\r\n\r\n")?;
         let mut text = String::new();
-        socket.read_to_string(&mut text).context("metrics cannot be read")?;
+        socket.read_to_string(&mut text).context("cannot read the metrics")?;
         Ok(Self(text.lines().filter_map(number).collect()))
     }
 
-    /// A number; 0 where it is not counted.
+    /// A metric's value, or 0 if it is absent.
     #[must_use]
     pub(crate) fn get(&self, name: &str) -> u64 {
         self.0.get(name).map_or(0, |value| {

@@ -1,5 +1,5 @@
-//! What the planner takes for one report, and for a look at the clock, beside a large fleet: a pure function of this process,
-//! without log, disk or network.
+//! Benchmarks the planner per report and per clock tick in a large fleet. It runs in this process, without a log, disk
+//! or network.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::stats::Times;
 
 const SOURCE: &str = "main";
 const BUNDLES: usize = 100;
-/// Clusters of the fleets that are compared.
+/// The fleet sizes to compare.
 const CLUSTERS: [usize; 2] = [1_000, 10_000];
 const ROUNDS: usize = 200;
 /// A canary, then region by region, each cluster in its own window.
@@ -34,45 +34,41 @@ const POLICY: &str = r#"{"deadline": "24h", "waves": [
     {"selector": {}, "groupBy": "region", "maxConcurrent": "10%", "soak": "5m", "windows": "cluster"}
 ]}"#;
 const SOAK_SECS: usize = 300;
-/// One for each hour of the day.
+/// The number of time zones.
 const ZONES: u32 = 24;
-/// How long time goes by with nothing else happening.
+/// The simulated time during which only the clock advances.
 const QUIET_SECS: usize = 11 * 3_600;
-/// A full hour.
+/// Falls exactly on the hour.
 const BEGINNING_UNIX_MILLIS: u64 = 1_699_999_200_000;
 
-/// Measures, and prints what it found.
-///
-/// # Errors
-/// The fleet refuses what is made for it.
 pub(crate) fn run() -> Result<()> {
     for clusters in CLUSTERS {
-        let mut stage = Stage::new(clusters)?;
-        let soaked = stage.pass_canaries()?;
-        let [mut report, mut away, mut second, mut minute, mut hour] = std::array::from_fn(|_| Times::default());
+        let mut bench = Stage::new(clusters)?;
+        let soaked = bench.pass_canaries()?;
+        let [mut report, mut disconnect, mut second, mut minute, mut hour] = std::array::from_fn(|_| Times::default());
         for round in 0..ROUNDS {
-            report.push(stage.report(&bundle(round % BUNDLES))?);
+            report.push(bench.report(&bundle(round % BUNDLES))?);
         }
-        for cluster in stage.all().iter().step_by(clusters / ROUNDS + 1) {
-            stage.heard.away = [cluster].into();
-            away.push(stage.tick()?);
+        for cluster in bench.all().iter().step_by(clusters / ROUNDS + 1) {
+            bench.heard.away = [cluster].into();
+            disconnect.push(bench.tick()?);
         }
         for _ in 0..QUIET_SECS {
-            let taken = stage.tick()?;
-            match stage.now / 1_000 {
-                secs if secs % 3_600 == 0 => hour.push(taken),
-                secs if secs % 60 == 0 => minute.push(taken),
-                _ => second.push(taken),
+            let elapsed = bench.tick()?;
+            match bench.now / 1_000 {
+                secs if secs % 3_600 == 0 => hour.push(elapsed),
+                secs if secs % 60 == 0 => minute.push(elapsed),
+                _ => second.push(elapsed),
             }
         }
         let shown = |times: &Times| format!("{times}, p99 {:.1} ms", times.percentile(99));
         show(&[
-            ("clusters, bundles, all with a rollout under way", format!("{clusters}, {BUNDLES}")),
+            ("clusters, bundles, all in a running rollout", format!("{clusters}, {BUNDLES}")),
             ("one report, and the next cluster gets its slot", shown(&report)),
-            ("a tick: a second goes by", shown(&second)),
-            ("a tick: a minute begins, all is planned anew", shown(&minute)),
+            ("a tick: a new second", shown(&second)),
+            ("a tick: a new minute, with a full replan", shown(&minute)),
             ("a tick: a soak ends, and a wave begins", shown(&soaked)),
-            ("a tick: one cluster is away, another one back", shown(&away)),
+            ("a tick: one disconnect and one reconnect", shown(&disconnect)),
             ("a tick: windows open and close, for all bundles", shown(&hour)),
         ]);
     }
@@ -86,11 +82,11 @@ struct Stage {
     after: Pair,
     heard: Heard,
     maintenance: Arc<Maintenance>,
-    /// Milliseconds since it began.
+    /// Milliseconds since the start.
     now: u64,
 }
 
-/// Eight hours of each night, in time zones all around the world.
+/// An eight-hour window each night, spread over all time zones.
 fn nights(clusters: &RoaringBitmap) -> Maintenance {
     let night = |zone: u32| {
         let timezone = format!("Etc/GMT{:+}", i64::from(zone) - 12);
@@ -113,23 +109,23 @@ fn bundle(number: usize) -> String {
 }
 
 impl Stage {
-    /// Clusters that run something of every bundle, and shall run something else.
+    /// Creates a fleet in which every bundle is deployed and has started a new rollout.
     fn new(clusters: usize) -> Result<Self> {
         let mut facts = Shelf::default();
         let (before, after) = (pair(&mut facts, "before"), pair(&mut facts, "after"));
         let (fleet, waiting) = (Fleet::new("bench"), Waiting::new());
-        let mut stage =
+        let mut bench =
             Self { fleet, waiting, facts, after, heard: Heard::default(), maintenance: Arc::default(), now: 0 };
-        stage.join(clusters)?;
-        stage.maintenance = Arc::new(nights(&stage.all()));
-        stage.publish("before", before, None)?;
+        bench.join(clusters)?;
+        bench.maintenance = Arc::new(nights(&bench.all()));
+        bench.publish("before", before, None)?;
         for name in (0..BUNDLES).map(bundle) {
-            stage.say_well(&name, &stage.all(), before)?;
-            stage.settle()?;
+            bench.say_well(&name, &bench.all(), before)?;
+            bench.settle()?;
         }
         let policy: RolloutPolicySpec = serde_json::from_str(POLICY).context("the policy")?;
-        stage.publish("after", after, Some(Arc::new(policy)))?;
-        Ok(stage)
+        bench.publish("after", after, Some(Arc::new(policy)))?;
+        Ok(bench)
     }
 
     fn join(&mut self, clusters: usize) -> Result<()> {
@@ -178,15 +174,15 @@ impl Stage {
         self.planned().map(drop)
     }
 
-    /// Puts all that waits into the fleet; how long planning took.
+    /// Applies all queued entries to the fleet, and returns the time spent planning.
     fn planned(&mut self) -> Result<Duration> {
-        let mut taken = Duration::ZERO;
+        let mut elapsed = Duration::ZERO;
         loop {
-            let begun = Instant::now();
+            let start = Instant::now();
             let next = self.waiting.next(&self.fleet, &self.facts, &Guard::default(), BEGINNING_UNIX_MILLIS + self.now);
-            taken += begun.elapsed();
-            let Some(next) = next else { return Ok(taken) };
-            ensure!(next.complaints.is_empty(), "a bad plan: {:?}", next.complaints);
+            elapsed += start.elapsed();
+            let Some(next) = next else { return Ok(elapsed) };
+            ensure!(next.complaints.is_empty(), "invalid plan: {:?}", next.complaints);
             self.fleet.apply(&next.entry).map_err(|refused| anyhow::anyhow!("refused: {refused}"))?;
         }
     }
@@ -195,7 +191,7 @@ impl Stage {
         self.fleet.names.keys().copied().collect()
     }
 
-    /// Clusters that were given what is new of a bundle, and have said nothing of it.
+    /// Clusters that were assigned a bundle's new release and have not reported on it.
     fn under_way(&self, name: &str) -> RoaringBitmap {
         let rollout = self.fleet.bundles.get(name).and_then(|bundle| bundle.rollout.as_ref());
         rollout.into_iter().flat_map(|rollout| rollout.late.keys().copied()).collect()
@@ -224,7 +220,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Each second the canaries of one bundle get well. Gives the ticks in which their soaks end.
+    /// Reports the canaries of one bundle as healthy each second, and times the ticks in which their soaks end.
     fn pass_canaries(&mut self) -> Result<Times> {
         for name in (0..BUNDLES).map(bundle) {
             self.tick()?;
@@ -236,37 +232,37 @@ impl Stage {
         }
         let mut times = Times::default();
         for name in (0..BUNDLES).map(bundle) {
-            ensure!(self.under_way(&name).is_empty(), "{name} went on before its soak was over");
+            ensure!(self.under_way(&name).is_empty(), "{name} advanced before its soak ended");
             times.push(self.tick()?);
-            ensure!(!self.under_way(&name).is_empty(), "{name} did not go on after its soak");
+            ensure!(!self.under_way(&name).is_empty(), "{name} did not advance after its soak");
         }
         Ok(times)
     }
 
-    /// A cluster that was given what is new says that it is well on it: the next one gets it.
+    /// Reports one updating cluster as healthy, which frees its slot for the next one.
     fn report(&mut self, name: &str) -> Result<Duration> {
         let before = self.under_way(name);
         self.say_well(name, &before.iter().take(1).collect(), self.after)?;
-        let taken = self.planned()?;
-        ensure!((self.under_way(name) - before).len() == 1, "nobody got the slot in {name}");
-        Ok(taken)
+        let elapsed = self.planned()?;
+        ensure!((self.under_way(name) - before).len() == 1, "no cluster got the free slot in {name}");
+        Ok(elapsed)
     }
 
-    /// A second goes by.
+    /// Advances the clock by one second.
     fn tick(&mut self) -> Result<Duration> {
         self.now += 1_000;
-        let (unix_millis, begun) = (BEGINNING_UNIX_MILLIS + self.now, Instant::now());
+        let (unix_millis, start) = (BEGINNING_UNIX_MILLIS + self.now, Instant::now());
         self.waiting.look_around(
             &self.fleet,
             self.heard.clone(),
             Arc::clone(&self.maintenance),
             Some(unix_millis / 60_000),
         );
-        // As the leader does, for what may have changed beside the log.
+        // Replan periodically like the leader, which does so for inputs that are not in the log.
         if self.now.is_multiple_of(limits::PLAN_AGAIN_SECS * 1_000) {
             self.waiting.plan_all();
         }
         let _ = self.waiting.mind_clocks(&self.fleet, unix_millis, self.now);
-        Ok(begun.elapsed() + self.planned()?)
+        Ok(start.elapsed() + self.planned()?)
     }
 }

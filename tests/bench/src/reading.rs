@@ -1,4 +1,4 @@
-//! How long the first read of a large repository takes, against Git alone.
+//! Benchmarks the first read of a large repository, against plain Git.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -10,39 +10,35 @@ use crate::lone::Lone;
 use crate::stats::Times;
 use crate::{folder, show};
 
-/// Bundles of the repository, and files of each, all manifests.
+/// The number of bundles, and of manifest files per bundle.
 const BUNDLES: usize = 1_000;
 const FILES: usize = 100;
 
-/// Measures, and prints what it found.
-///
-/// # Errors
-/// The hub or Git fails.
 pub(crate) fn run(rounds: usize) -> Result<()> {
     let (hub, first) = Lone::start(&files(), &[])?;
-    let mut again = Times::default();
+    let mut incremental = Times::default();
     for round in 0..rounds {
-        again.push(hub.commit(&[object(0, 0, &format!("round-{round}"))])?.read);
+        incremental.push(hub.commit(&[object(0, 0, &format!("round-{round}"))])?.read);
     }
-    let mut bare = Times::default();
+    let mut reference = Times::default();
     for _ in 0..rounds.min(3) {
-        bare.push(git_alone(&hub)?);
+        reference.push(git_alone(&hub)?);
     }
     show(&[
         ("files, all manifests", format!("{} in {BUNDLES} bundles", BUNDLES * FILES)),
         ("first read: seen -> read and rendered", format!("{:.2} s", first.read.as_secs_f64())),
-        ("first read: seen -> log at rest", format!("{:.2} s", first.at_rest.as_secs_f64())),
-        ("Git alone: every file of the mirror read", bare.to_string()),
-        ("  ratio", format!("{:.2}", first.read.as_secs_f64() * 1000.0 / bare.median())),
-        ("one file changed: seen -> read and rendered", again.to_string()),
+        ("first read: seen -> log idle", format!("{:.2} s", first.at_rest.as_secs_f64())),
+        ("Git alone: every file of the mirror read", reference.to_string()),
+        ("  ratio", format!("{:.2}", first.read.as_secs_f64() * 1000.0 / reference.median())),
+        ("one file changed: seen -> read and rendered", incremental.to_string()),
         ("hub's memory afterwards", format!("{:.0} MiB", hub.rss_bytes()? as f64 / 1024.0 / 1024.0)),
     ]);
     Ok(())
 }
 
-/// Git reads every file of a fresh mirror.
+/// Times Git reading every file of a fresh mirror.
 fn git_alone(hub: &Lone) -> Result<Duration> {
-    let (_kept, dir) = folder()?;
+    let (_temp_dir, dir) = folder()?;
     let mirror = dir.join("mirror");
     let mut clone = Command::new("git");
     clone.args(["clone", "--quiet", "--bare", "--no-local"]).arg(hub.repository()).arg(&mirror);
@@ -73,7 +69,7 @@ fn files() -> Vec<(String, String)> {
     files
 }
 
-/// A ConfigMap of about a kilobyte, like nothing else in the repository.
+/// A unique ConfigMap of about a kilobyte.
 fn object(bundle: usize, number: usize, value: &str) -> (String, String) {
     let mut text = format!("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: object-{bundle}-{number}\ndata:\n");
     text.push_str(&format!("  value: \"{value}\"\n"));

@@ -1,4 +1,4 @@
-//! How many charts a second the hub renders, against bare runs of the same Helm, as many at once.
+//! Benchmarks the hub's chart rendering, against plain runs of the same Helm binary at the same concurrency.
 
 use std::path::Path;
 use std::process::Command;
@@ -14,42 +14,38 @@ use crate::lone::Lone;
 use crate::show;
 use crate::stats::Times;
 
-/// Bundles that are a chart each.
+/// The number of bundles, each with one chart.
 const CHARTS: usize = 100;
 
-/// Measures, and prints what it found.
-///
-/// # Errors
-/// The hub or Helm fails.
 pub(crate) fn run(rounds: usize) -> Result<()> {
     let helm = tools::program(Program::Helm)?;
-    let path = helm.to_str().context("Helm lies at a path that is no text")?;
+    let path = helm.to_str().context("the path of Helm is not UTF-8")?;
     let (hub, _) = Lone::start(&declarations(), &["--helm", path])?;
     let (mut rendered, mut bare) = (Times::default(), Times::default());
     for round in 0..=rounds {
-        // Templates of every chart change, so that nothing rendered before is of use.
+        // Change every chart's templates, so that no cached render can be used.
         let charts: Vec<_> = (0..CHARTS).flat_map(|number| chart(number, &format!("round-{round}"))).collect();
-        let took = hub.commit(&charts)?.read;
-        let alone = helm_alone(&helm, hub.repository())?;
-        // The first round warms up.
+        let hub_time = hub.commit(&charts)?.read;
+        let helm_time = helm_alone(&helm, hub.repository())?;
+        // The first round is a warm-up.
         if round > 0 {
-            rendered.push(took);
-            bare.push(alone);
+            rendered.push(hub_time);
+            bare.push(helm_time);
         }
     }
-    let rate = |times: &Times| format!("{:.1} a second", CHARTS as f64 * 1000.0 / times.median());
+    let rate = |times: &Times| format!("{:.1} per second", CHARTS as f64 * 1000.0 / times.median());
     show(&[
         ("charts", CHARTS.to_string()),
         ("hub: seen -> read and rendered", rendered.to_string()),
-        ("bare helm template, as many at once as cores", bare.to_string()),
-        ("renderings of the hub, each checked by a second", rate(&rendered)),
+        ("bare helm template, one process per core", bare.to_string()),
+        ("hub renders, each verified by a second run", rate(&rendered)),
         ("bare runs", rate(&bare)),
         ("ratio of the medians", format!("{:.2}", rendered.median() / bare.median())),
     ]);
     Ok(())
 }
 
-/// Renders every chart of the repository with Helm alone.
+/// Times plain Helm rendering every chart in the repository.
 fn helm_alone(helm: &Path, repository: &Path) -> Result<Duration> {
     let threads = thread::available_parallelism().map_or(1, usize::from);
     let (next, start) = (AtomicUsize::new(0), Instant::now());
@@ -93,7 +89,7 @@ fn declarations() -> Vec<(String, String)> {
     files
 }
 
-/// A chart of the usual shape: helpers, a Deployment, a Service and a ConfigMap.
+/// A typical chart: helpers, a Deployment, a Service and a ConfigMap.
 fn chart(number: usize, value: &str) -> Vec<(String, String)> {
     let name = name(number);
     let meta = format!("apiVersion: v2\nname: {name}\nversion: 1.0.0\n");

@@ -1,5 +1,5 @@
-//! A large fleet's hub that starts again: what lies in its log for each bundle of each cluster, how long until it answers,
-//! and what its state takes.
+//! Benchmarks restarting the hub of a large fleet: log bytes per bundle and cluster, time until the first response,
+//! memory use and snapshot size.
 
 use std::time::{Duration, Instant};
 
@@ -12,32 +12,28 @@ use crate::commits::clusters;
 use crate::lone::Lone;
 use crate::show;
 
-/// Declared clusters, each of which runs every bundle; bundles, and objects of each.
+/// The number of clusters, of bundles on each cluster, and of objects per bundle.
 const CLUSTERS: usize = 1_000;
 const BUNDLES: usize = 1_000;
 const OBJECTS: usize = 100;
-/// After it answers, until its memory is looked at.
+/// The wait between the first response and measuring memory.
 const REST: Duration = Duration::from_secs(5);
 
-/// Measures, and prints what it found.
-///
-/// # Errors
-/// The hub fails or takes too long.
 pub(crate) async fn run() -> Result<()> {
-    let (mut lone, first) = Lone::start(&files(), &[])?;
-    let (bytes, before) = (lone.counted("entry_bytes_total")?, lone.rss_bytes()?);
+    let (mut standalone, first) = Lone::start(&files(), &[])?;
+    let (bytes, before) = (standalone.counted("entry_bytes_total")?, standalone.rss_bytes()?);
     let start = Instant::now();
-    lone.hub.restart()?;
+    standalone.hub.restart()?;
     let ready = start.elapsed();
-    let mut control = lone.hub.control(Some(&lone.hub.admin()))?;
+    let mut control = standalone.hub.control(Some(&standalone.hub.admin()))?;
     control.status(StatusRequest { clusters: vec!["cluster-0000".into()], ..StatusRequest::default() }).await?;
     let answered = start.elapsed();
     tokio::time::sleep(REST).await;
-    let after = lone.rss_bytes()?;
-    lone.hub.fleet.kill_hub();
-    let log = lone.hub.fleet.hub_dir().join("raft");
-    let left = hub_raft::read(&log, Replicated::new(Fleet::new("none"))).context("the log cannot be read")?;
-    let fleet = left.machine.into_fleet();
+    let after = standalone.rss_bytes()?;
+    standalone.hub.fleet.kill_hub();
+    let log = standalone.hub.fleet.hub_dir().join("raft");
+    let stored = hub_raft::read(&log, Replicated::new(Fleet::new("none"))).context("the log cannot be read")?;
+    let fleet = stored.machine.into_fleet();
     let start = Instant::now();
     let snapshot = fleet.encode();
     let written = start.elapsed();
@@ -46,9 +42,9 @@ pub(crate) async fn run() -> Result<()> {
     let read = start.elapsed();
     let mib = |bytes: u64| format!("{:.0} MiB", bytes as f64 / 1024.0 / 1024.0);
     show(&[
-        ("clusters, bundles, objects of each", format!("{CLUSTERS}, {BUNDLES}, {OBJECTS}")),
-        ("first publish: seen -> log at rest", format!("{:.1} s", first.at_rest.as_secs_f64())),
-        ("bytes of the log, of a bundle and cluster", format!("{:.1}", bytes as f64 / (CLUSTERS * BUNDLES) as f64)),
+        ("clusters, bundles, objects per bundle", format!("{CLUSTERS}, {BUNDLES}, {OBJECTS}")),
+        ("first publish: seen -> log idle", format!("{:.1} s", first.at_rest.as_secs_f64())),
+        ("log bytes per bundle and cluster", format!("{:.1}", bytes as f64 / (CLUSTERS * BUNDLES) as f64)),
         ("killed and started -> ready", format!("{:.2} s", ready.as_secs_f64())),
         ("killed and started -> first status answered", format!("{:.2} s", answered.as_secs_f64())),
         ("memory before, and after the start", format!("{}, {}", mib(before), mib(after))),

@@ -1,4 +1,4 @@
-//! Many real spokes in one process, each over an in-memory cluster with a journal of its own, synced as always.
+//! Runs many real spokes in one process. Each has an in-memory cluster with its own journal, synced to disk as usual.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -16,43 +16,39 @@ use tokio::sync::watch;
 
 use crate::child;
 
-/// Arguments of this part.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Folder of the spokes
+    /// Folder for the spokes' data
     #[arg(long)]
     dir: PathBuf,
     /// Number of the first spoke
     #[arg(long)]
     first: usize,
-    /// How many
+    /// Number of spokes
     #[arg(long)]
     count: usize,
     /// File with a join token for all of them
     #[arg(long)]
     token: PathBuf,
-    /// Between the starts of two spokes, in milliseconds: a hub lets so many join a second
+    /// Milliseconds between spoke starts, to stay within the hub's rate limit for joins
     #[arg(long)]
     pace_millis: u64,
 }
 
-/// What is counted of the writes to ledgers.
+/// Ledger write counters shared by all spokes.
 #[derive(Default)]
 struct Counted {
-    /// Rises with each `mark`.
+    /// Incremented by each `mark` command.
     mark: AtomicU64,
-    /// First writes after the mark, one for each spoke at most: that of the delta, before its ack.
+    /// The first write of each spoke after the mark, which stores the delta before the ack.
     first_writes: AtomicU64,
     first_bytes: AtomicU64,
-    /// Whether clusters answer; where not, nothing is applied, and deltas are still stored and acked.
+    /// Whether API requests are allowed. While they are blocked, deltas are still stored and acked.
     gate: watch::Sender<bool>,
 }
 
-/// Runs until it is killed. Words: `mark` begins to count anew, `counted` tells; `hold` keeps clusters from answering
-/// and `let` ends that.
-///
-/// # Errors
-/// A spoke cannot be made.
+/// Runs until the process is killed. Commands: `mark` resets the counters, `counted` prints them, and `block` and
+/// `unblock` control API requests.
 pub(crate) async fn run(args: Args) -> Result<()> {
     let token = std::fs::read_to_string(&args.token).context("the token cannot be read")?;
     let token = JoinToken::parse(&token)?;
@@ -67,17 +63,17 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         tokio::time::sleep(Duration::from_millis(args.pace_millis)).await;
     }
     child::answer(&json!({"started": args.count}));
-    let mut words = child::words();
-    while let Some(word) = words.recv().await {
-        match word.as_str() {
+    let mut commands = child::words();
+    while let Some(command) = commands.recv().await {
+        match command.as_str() {
             "mark" => {
                 counted.first_writes.store(0, Ordering::SeqCst);
                 counted.first_bytes.store(0, Ordering::SeqCst);
                 counted.mark.fetch_add(1, Ordering::SeqCst);
                 child::answer(&json!({}));
             }
-            "hold" | "let" => {
-                counted.gate.send_replace(word == "let");
+            "block" | "unblock" => {
+                counted.gate.send_replace(command == "unblock");
                 child::answer(&json!({}));
             }
             _ => child::answer(&json!({

@@ -1,14 +1,13 @@
-//! A handful of measurements of one thing, shown as median and extremes.
+//! Summarizes timing samples as a median, a range and percentiles.
 
 use std::fmt;
 use std::time::Duration;
 
-/// Times of one thing, in milliseconds.
+/// Samples in milliseconds.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Times(Vec<f64>);
 
 impl Times {
-    /// One more.
     pub(crate) fn push(&mut self, time: Duration) {
         self.0.push(time.as_secs_f64() * 1000.0);
     }
@@ -23,7 +22,7 @@ impl Times {
         }
     }
 
-    /// The time that so many of 100 did not exceed, in milliseconds.
+    /// The nearest-rank percentile, in milliseconds.
     #[must_use]
     pub(crate) fn percentile(&self, percent: usize) -> f64 {
         let sorted = self.sorted();
@@ -51,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_is_the_middle() {
+    fn computes_median_of_odd_and_even_counts() {
         let mut times = Times::default();
         for millis in [9, 1, 5] {
             times.push(Duration::from_millis(millis));
@@ -63,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn five_of_a_hundred_are_above() {
+    fn computes_95th_percentile() {
         let mut times = Times::default();
         (1..=100).rev().for_each(|millis| times.push(Duration::from_millis(millis)));
         assert_eq!(times.percentile(95), 95.0);

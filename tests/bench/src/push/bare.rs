@@ -1,5 +1,5 @@
-//! The reference: a program that pushes, fetches what it pushed, and applies it to every cluster at once, with nothing
-//! decided, recorded or checked.
+//! The reference for `push`: a minimal program that pushes, fetches, and applies to all clusters concurrently, with no
+//! planning, records or checks.
 
 use std::path::{Path, PathBuf};
 
@@ -14,24 +14,21 @@ use tests_tools::gitea::Gitea;
 use super::watched::client;
 use super::{COUNTS, namespace};
 
-/// Requests to one cluster at once.
+/// Concurrent requests per cluster.
 const AT_ONCE: usize = 16;
 
-/// The program and a repository of its own on the same Git server.
+/// The reference program, with its own repository on the same Git server.
 pub(super) struct Bare<'a> {
     gitea: &'a Gitea,
     repo: Repo,
-    /// Where it fetches to.
+    /// The checkout that it fetches into.
     tree: Repo,
     clients: Vec<Client>,
     _dir: tempfile::TempDir,
 }
 
 impl<'a> Bare<'a> {
-    /// Makes its repositories and namespaces.
-    ///
-    /// # Errors
-    /// Git, the Git server or a cluster refuses.
+    /// Creates its repositories and namespaces.
     pub(super) async fn new(gitea: &'a Gitea, kubeconfigs: &[PathBuf]) -> Result<Self> {
         let dir = tempfile::tempdir().context("cannot make a temporary folder")?;
         tokio::task::block_in_place(|| gitea.create("bare"))?;
@@ -41,24 +38,21 @@ impl<'a> Bare<'a> {
             let client = client(kubeconfig).await?;
             for count in COUNTS {
                 let metadata = ObjectMeta { name: Some(namespace("bare", count)), ..ObjectMeta::default() };
-                let made = Namespace { metadata, ..Namespace::default() };
-                Api::all(client.clone()).create(&PostParams::default(), &made).await?;
+                let object = Namespace { metadata, ..Namespace::default() };
+                Api::all(client.clone()).create(&PostParams::default(), &object).await?;
             }
             clients.push(client);
         }
         Ok(Self { gitea, repo, tree, clients, _dir: dir })
     }
 
-    /// What it pushes.
+    /// The repository that it pushes from.
     #[must_use]
     pub(super) fn repo(&self) -> &Repo {
         &self.repo
     }
 
-    /// Pushes the last commit, fetches it, and applies the ConfigMaps of one folder everywhere.
-    ///
-    /// # Errors
-    /// Git or a cluster refuses.
+    /// Pushes the last commit, fetches it, and applies the ConfigMaps of one folder to every cluster.
     pub(super) async fn push_and_apply(&self, namespace: &str, count: usize) -> Result<()> {
         let url = self.gitea.https("bare");
         self.gitea.git(self.repo.dir(), &["push", "--quiet", &url, "HEAD:main"])?;
@@ -80,7 +74,7 @@ impl<'a> Bare<'a> {
                 }
             })
             .await
-            .context("an object is refused")
+            .context("cannot apply an object")
     }
 }
 

@@ -1,5 +1,5 @@
-//! From `git push` to the last object applied in real clusters: a hub that a webhook tells, against a bare program
-//! that fetches and applies the same objects as concurrently as it can.
+//! Benchmarks the time from `git push` until the last object is applied in real clusters. Compares a webhook-triggered
+//! hub with a minimal program that fetches and applies the same objects concurrently.
 
 mod bare;
 mod watched;
@@ -18,9 +18,9 @@ use crate::show;
 use crate::stats::Times;
 use watched::Watched;
 
-/// Real clusters: etcd and kube-apiserver each.
+/// The number of real clusters, each with its own etcd and kube-apiserver.
 const CLUSTERS: usize = 4;
-/// ConfigMaps of a bundle, all of which a commit changes.
+/// The numbers of ConfigMaps per bundle. Each commit changes all of them.
 const COUNTS: [usize; 2] = [10, 200];
 const SECRET: &str = "known to both";
 
@@ -31,10 +31,6 @@ struct Site {
     clusters: Vec<tests_tools::Cluster>,
 }
 
-/// Measures, and prints what it found.
-///
-/// # Errors
-/// A part of it fails or takes too long.
 pub(crate) async fn run(rounds: usize) -> Result<()> {
     let site = tokio::task::block_in_place(Site::start)?;
     let kubeconfigs: Vec<_> = site.clusters.iter().map(|cluster| cluster.kubeconfig()).collect();
@@ -42,9 +38,9 @@ pub(crate) async fn run(rounds: usize) -> Result<()> {
     let bare = bare::Bare::new(&site.gitea, &kubeconfigs).await?;
     show(&[("real clusters, commits", format!("{CLUSTERS}, {rounds}"))]);
     for count in COUNTS {
-        let (mut drover, mut alone, mut pushes) = (Times::default(), Times::default(), Times::default());
+        let (mut drover, mut reference, mut pushes) = (Times::default(), Times::default(), Times::default());
         for round in 0..=rounds {
-            // In turns, so that both meet the same machine.
+            // Alternate, so that both see the same machine load.
             let value = format!("round-{count}-{round}");
             write(&site.fleet.repo, count, &value)?;
             site.fleet.repo.commit(&value)?;
@@ -59,19 +55,19 @@ pub(crate) async fn run(rounds: usize) -> Result<()> {
             let start = Instant::now();
             bare.push_and_apply(&namespace("bare", count), count).await?;
             let last = watched.until(&namespace("bare", count), count, &value).await?;
-            // The first round warms up.
+            // The first round is a warm-up.
             if round > 0 {
                 drover.push(took);
                 pushes.push(pushed);
-                alone.push(last.duration_since(start));
+                reference.push(last.duration_since(start));
             }
         }
         show(&[
             ("ConfigMaps that change", count.to_string()),
             ("git push -> last applied in the last cluster", drover.to_string()),
-            ("  of it: git push", pushes.to_string()),
-            ("bare: push, fetch, apply concurrently", alone.to_string()),
-            ("  ratio of the medians", format!("{:.2}", drover.median() / alone.median())),
+            ("  stage: git push", pushes.to_string()),
+            ("bare: push, fetch, apply concurrently", reference.to_string()),
+            ("  ratio of the medians", format!("{:.2}", drover.median() / reference.median())),
         ]);
     }
     Ok(())
@@ -93,7 +89,7 @@ impl Site {
         keep(&credentials.join("fleet"), &[("token", gitea.token()), ("ca.pem", gitea.ca()), ("webhook", SECRET)])?;
         fleet.follow(&gitea.https("fleet"));
         let folder = credentials.to_str().context("the temporary folder is not UTF-8")?;
-        // Polled once a day, so that the webhook alone tells.
+        // Poll once a day, so that only the webhook triggers a fetch.
         let args = ["--credentials-dir", folder, "--credentials", "fleet", "--poll", "1d", "--hooks", "127.0.0.1:0"];
         fleet.hub_args(&args);
         let mut site = Self { gitea, fleet, clusters };
@@ -113,7 +109,7 @@ impl Site {
     }
 }
 
-/// Files that only their owner reads.
+/// Writes files that only their owner can read.
 fn keep(folder: &Path, files: &[(&str, &str)]) -> Result<()> {
     fs::create_dir_all(folder)?;
     for (name, text) in files {
@@ -128,8 +124,8 @@ fn cluster(number: usize) -> String {
     format!("cluster-{number}")
 }
 
-fn namespace(who: &str, count: usize) -> String {
-    format!("{who}-{count}")
+fn namespace(prefix: &str, count: usize) -> String {
+    format!("{prefix}-{count}")
 }
 
 fn declarations() -> String {
@@ -148,7 +144,7 @@ fn declarations() -> String {
     text
 }
 
-/// Writes the ConfigMaps of a bundle, of half a kilobyte each.
+/// Writes the ConfigMaps of a bundle, about half a kilobyte each.
 fn write(repo: &Repo, count: usize, value: &str) -> Result<()> {
     for number in 0..count {
         let mut text = format!("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: object-{number}\ndata:\n");

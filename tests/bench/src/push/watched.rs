@@ -1,11 +1,12 @@
-//! What the clusters hold, as a watch of their API servers tells it.
+//! Watches the ConfigMaps of several clusters and records when each change arrives.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use parking_lot::Mutex;
 use futures::{Stream, StreamExt as _};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::config::{KubeConfigOptions, Kubeconfig};
@@ -14,46 +15,39 @@ use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Api, Client, Config};
 use tokio::task::JoinSet;
 
-/// Longest wait for a commit to be applied.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Between two looks at what the watches told; when they told it is noted by them.
+/// The polling interval. It does not affect precision, because the watches record their own timestamps.
 const POLL: Duration = Duration::from_millis(5);
 
-/// Value of each ConfigMap by namespace and name, and when it was told.
+/// The value of each ConfigMap and the time it was observed, by namespace and name.
 type Told = BTreeMap<(String, String), (String, Instant)>;
 
-/// Watches of all ConfigMaps of some clusters; they end when it is dropped.
+/// Watches of all ConfigMaps in some clusters, stopped on drop.
 pub(super) struct Watched {
     told: Vec<Arc<Mutex<Told>>>,
     _tasks: JoinSet<()>,
 }
 
 impl Watched {
-    /// Begins to watch.
-    ///
-    /// # Errors
-    /// A cluster does not answer.
     pub(super) async fn start(kubeconfigs: &[PathBuf]) -> Result<Self> {
         let (mut all, mut tasks) = (Vec::new(), JoinSet::new());
         for kubeconfig in kubeconfigs {
-            let told = Arc::new(Mutex::new(Told::new()));
+            let observed = Arc::new(Mutex::new(Told::new()));
             let api: Api<ConfigMap> = Api::all(client(kubeconfig).await?);
             let events = watcher(api, watcher::Config::default()).default_backoff();
-            tasks.spawn(follow(events, Arc::clone(&told)));
-            all.push(told);
+            tasks.spawn(follow(events, Arc::clone(&observed)));
+            all.push(observed);
         }
         Ok(Self { told: all, _tasks: tasks })
     }
 
-    /// Waits until so many ConfigMaps of a namespace have a value, in every cluster; tells when the last was told.
-    ///
-    /// # Errors
-    /// They have not in time.
+    /// Waits until `count` ConfigMaps of a namespace have `value` in every cluster, and returns when the last was
+    /// observed.
     pub(super) async fn until(&self, namespace: &str, count: usize, value: &str) -> Result<Instant> {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let last: Option<Vec<Instant>> =
-                self.told.iter().map(|told| last_of(told, namespace, count, value)).collect();
+                self.told.iter().map(|observed| last_of(observed, namespace, count, value)).collect();
             if let Some(last) = last.and_then(|all| all.into_iter().max()) {
                 return Ok(last);
             }
@@ -63,30 +57,26 @@ impl Watched {
     }
 }
 
-/// When the last of so many was told; nothing while fewer have the value.
-fn last_of(told: &Mutex<Told>, namespace: &str, count: usize, value: &str) -> Option<Instant> {
-    let told = told.lock().unwrap_or_else(PoisonError::into_inner);
-    let fitting = told.iter().filter(|((of, _), (now, _))| of == namespace && now == value);
-    let times: Vec<Instant> = fitting.map(|(_, (_, time))| *time).collect();
+/// When the last ConfigMap got `value`, or `None` while fewer than `count` have it.
+fn last_of(observed: &Mutex<Told>, namespace: &str, count: usize, value: &str) -> Option<Instant> {
+    let observed = observed.lock();
+    let matching = observed.iter().filter(|((of, _), (now, _))| of == namespace && now == value);
+    let times: Vec<Instant> = matching.map(|(_, (_, time))| *time).collect();
     times.iter().max().copied().filter(|_| times.len() >= count)
 }
 
-async fn follow(events: impl Stream<Item = watcher::Result<Event<ConfigMap>>>, told: Arc<Mutex<Told>>) {
+async fn follow(events: impl Stream<Item = watcher::Result<Event<ConfigMap>>>, observed: Arc<Mutex<Told>>) {
     let mut events = std::pin::pin!(events);
-    // A watch that breaks is begun anew by the stream itself.
+    // The stream restarts a failed watch itself.
     while let Some(event) = events.next().await {
         if let Ok(Event::Apply(object) | Event::InitApply(object)) = event {
             let value = object.data.and_then(|mut data| data.remove("value")).unwrap_or_default();
             let key = (object.metadata.namespace.unwrap_or_default(), object.metadata.name.unwrap_or_default());
-            told.lock().unwrap_or_else(PoisonError::into_inner).insert(key, (value, Instant::now()));
+            observed.lock().insert(key, (value, Instant::now()));
         }
     }
 }
 
-/// A client of the API server of a kubeconfig.
-///
-/// # Errors
-/// The file cannot be read.
 pub(super) async fn client(kubeconfig: &Path) -> Result<Client> {
     let config = Kubeconfig::read_from(kubeconfig).context("the kubeconfig cannot be read")?;
     let config = Config::from_custom_kubeconfig(config, &KubeConfigOptions::default()).await?;

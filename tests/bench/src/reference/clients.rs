@@ -1,11 +1,12 @@
-//! The clients of the reference.
+//! The reference clients for `delivery`. Each writes and syncs a record for every broadcast, then acks it.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
+use parking_lot::Mutex;
 use bytes::Bytes;
 use proto_model::limits;
 use proto_wire::sync::sync_client::SyncClient;
@@ -18,30 +19,26 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::child;
 
-/// Arguments of this part.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Folder with the certificates, and for the records
     #[arg(long)]
     dir: PathBuf,
-    /// The server
+    /// Address of the reference server
     #[arg(long)]
     address: String,
     /// Number of the first client
     #[arg(long)]
     first: usize,
-    /// How many
+    /// Number of clients
     #[arg(long)]
     count: usize,
-    /// Bytes of the record that each writes
+    /// Size of the record that each client writes
     #[arg(long)]
     record_bytes: usize,
 }
 
-/// Runs until it is killed.
-///
-/// # Errors
-/// A client cannot connect.
+/// Runs until the process is killed.
 pub(crate) async fn run(args: Args) -> Result<()> {
     let pem = |name: &str| std::fs::read_to_string(args.dir.join(name));
     let tls = ClientTlsConfig::new()
@@ -58,8 +55,8 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         let file = OpenOptions::new().create(true).append(true).open(args.dir.join(format!("record-{number}")))?;
         let channel = endpoint.connect().await.context("a client of the reference cannot connect")?;
         let mut client = SyncClient::new(channel);
-        let (say, said) = mpsc::channel(4);
-        let mut messages = client.connect(ReceiverStream::new(said)).await?.into_inner();
+        let (sender, receiver) = mpsc::channel(4);
+        let mut messages = client.connect(ReceiverStream::new(receiver)).await?.into_inner();
         let (file, record) = (Arc::new(Mutex::new(file)), record.clone());
         tokio::spawn(async move {
             while let Ok(Some(message)) = messages.message().await {
@@ -68,10 +65,10 @@ pub(crate) async fn run(args: Args) -> Result<()> {
                 {
                     store(Arc::clone(&file), record.clone()).await?;
                     let ack = Ack { generation: 1, root: Bytes::from_static(&[7; 32]) };
-                    say.send(SpokeMessage { kind: Some(Kind::Ack(ack)) }).await?;
+                    sender.send(SpokeMessage { kind: Some(Kind::Ack(ack)) }).await?;
                 }
             }
-            // The connection lives as long as its client does.
+            // Keep the client alive until here, because dropping it closes the connection.
             drop(client);
             Ok::<_, anyhow::Error>(())
         });
@@ -80,10 +77,10 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     std::future::pending().await
 }
 
-/// Appends a record and syncs it, where it stops no other client of this process.
+/// Appends and syncs a record on a blocking thread, so that other clients keep running.
 async fn store(file: Arc<Mutex<File>>, record: Bytes) -> Result<()> {
     let written = spawn_blocking(move || {
-        let mut file = file.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut file = file.lock();
         file.write_all(&record).and_then(|()| file.sync_data())
     });
     written.await?.context("a record cannot be written")

@@ -1,6 +1,6 @@
-//! The reference: bare tonic over mutual TLS, nothing computed, nothing stored by the server. Each broadcast is the
-//! bytes that a spoke of Drover was sent for a commit, in as many messages; each client appends a record as large as
-//! its ledger's to a file of its own, syncs it and acks.
+//! The reference for `delivery`: plain tonic over mutual TLS, with a server that computes and stores nothing. Each
+//! broadcast has as many bytes and messages as Drover sends to a spoke for one commit. Each client appends a record of
+//! the size of a spoke's ledger write to its own file, syncs it and acks.
 
 pub(crate) mod clients;
 pub(crate) mod server;
@@ -16,28 +16,23 @@ use crate::child::Child;
 use crate::stats::Times;
 use crate::{Shape, folder};
 
-/// What was measured of the reference.
 pub(crate) struct Figures {
     /// From the first send to the last ack.
     pub(crate) last_ack: Times,
-    /// The server's processor time for one broadcast.
+    /// The server's CPU time per broadcast.
     pub(crate) cpu: Times,
     /// The server's memory for one connected stream, in bytes.
     pub(crate) rss_per_stream: u64,
 }
 
-/// Takes the reference.
-///
-/// # Errors
-/// A part of it fails.
 pub(crate) fn measure(shape: Shape, delta_bytes: u64, record_bytes: u64) -> Result<Figures> {
-    let (_kept, dir) = folder()?;
+    let (_temp_dir, dir) = folder()?;
     make_certificates(&dir)?;
     let path = dir.to_str().context("the temporary folder is not UTF-8")?;
     let bytes = delta_bytes.to_string();
     let mut server = Child::start(&["reference-server", "--dir", path, "--bytes", &bytes])?;
     let address = server.hear()?["address"].as_str().context("no address")?.to_owned();
-    let alone = procfs::rss_bytes(server.pid())?;
+    let disconnected = procfs::rss_bytes(server.pid())?;
     let record = record_bytes.to_string();
     let mut clients = Vec::new();
     for (first, count) in shape.shares() {
@@ -57,18 +52,18 @@ pub(crate) fn measure(shape: Shape, delta_bytes: u64, record_bytes: u64) -> Resu
         ])?);
     }
     for client in &mut clients {
-        client.hear().context("the clients of the reference do not start")?;
+        client.hear().context("the reference clients failed to start")?;
     }
     let connected = procfs::rss_bytes(server.pid())?;
     let mut figures = Figures {
         last_ack: Times::default(),
         cpu: Times::default(),
-        rss_per_stream: connected.saturating_sub(alone) / shape.spokes.max(1) as u64,
+        rss_per_stream: connected.saturating_sub(disconnected) / shape.spokes.max(1) as u64,
     };
     for round in 0..=shape.rounds {
         let cpu = procfs::cpu_time(server.pid())?.own;
         let answer = server.ask("go")?;
-        let micros = answer["micros"].as_u64().context("no time")?;
+        let micros = answer["micros"].as_u64().context("the reference server returned no duration")?;
         // The first round warms up connections and files.
         if round > 0 {
             figures.last_ack.push(Duration::from_micros(micros));

@@ -1,11 +1,12 @@
-//! The server of the reference.
+//! The reference server for `delivery`. It broadcasts to all clients and times their acks.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::Result;
+use parking_lot::Mutex;
 use bytes::Bytes;
 use proto_model::limits;
 use proto_wire::sync::sync_server::{Sync, SyncServer};
@@ -19,10 +20,9 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::child;
 
-/// Messages of one change of one bundle: what is assigned, the variant, the object.
+/// Drover sends three messages for a change to one bundle: the assignment, the variant and the object.
 const MESSAGES: usize = 3;
 
-/// Arguments of this part.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Folder with the certificates
@@ -55,7 +55,7 @@ impl Sync for Service {
     ) -> Result<Response<Self::ConnectStream>, Status> {
         let (out, messages) = mpsc::channel(16);
         let shared = Arc::clone(&self.0);
-        shared.streams.lock().unwrap_or_else(PoisonError::into_inner).push(out);
+        shared.streams.lock().push(out);
         let mut inbound = request.into_inner();
         tokio::spawn(async move {
             while let Ok(Some(_)) = inbound.message().await {
@@ -67,10 +67,7 @@ impl Sync for Service {
     }
 }
 
-/// Serves until it is killed. Word: `go` broadcasts, and tells when the last ack was in.
-///
-/// # Errors
-/// It cannot serve.
+/// Serves until the process is killed. Each command triggers a broadcast and returns the time until the last ack.
 pub(crate) async fn run(args: Args) -> Result<()> {
     let pem = |name: &str| std::fs::read_to_string(args.dir.join(name));
     let tls = ServerTlsConfig::new()
@@ -87,8 +84,8 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         .add_service(SyncServer::new(Service(Arc::clone(&shared))));
     tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
     child::answer(&json!({"address": address}));
-    let mut words = child::words();
-    while words.recv().await.is_some() {
+    let mut commands = child::words();
+    while commands.recv().await.is_some() {
         let micros = broadcast(&shared, args.bytes).await;
         child::answer(&json!({"micros": micros}));
     }
@@ -96,7 +93,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
 }
 
 async fn broadcast(shared: &Shared, bytes: usize) -> u64 {
-    let streams = shared.streams.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let streams = shared.streams.lock().clone();
     shared.acks.store(0, Ordering::SeqCst);
     let start = Instant::now();
     let data = Bytes::from(vec![7; bytes]);
@@ -106,7 +103,7 @@ async fn broadcast(shared: &Shared, bytes: usize) -> u64 {
         while !rest.is_empty() {
             let data = rest.split_to(size.min(rest.len()));
             let kind = Some(Kind::Body(Chunk { data, last: rest.is_empty() }));
-            // A client that is gone is missed among the acks.
+            // A disconnected client shows up as a missing ack.
             let _ = out.send(Ok(HubMessage { kind })).await;
         }
     }

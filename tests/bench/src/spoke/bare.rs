@@ -1,5 +1,5 @@
-//! The reference: a program that makes the requests of a spoke on a cluster of its own, and neither decides, records
-//! nor reports anything.
+//! The reference for `spoke`: a minimal program that replays a spoke's requests on a separate cluster, with no
+//! decisions, records or reports.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,33 +17,29 @@ use tokio::task::JoinSet;
 use super::content::KINDS;
 use super::requests::{Call, path};
 
-/// What it calls itself.
+/// Its User-Agent.
 pub(super) const AGENT: &str = "bare-loop/1";
-/// Before a watch that ended begins anew.
+/// The delay before restarting a watch.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// The program; its watches end with it.
+/// The reference program. Its watches stop on drop.
 pub(super) struct Bare {
     client: Client,
     watches: JoinSet<()>,
 }
 
 impl Bare {
-    /// Makes its client.
-    ///
-    /// # Errors
-    /// The kubeconfig cannot be used.
     pub(super) async fn new(kubeconfig: &Path) -> Result<Self> {
         Ok(Self { client: client(kubeconfig, AGENT).await?, watches: JoinSet::new() })
     }
 
-    /// Begins the watches that a spoke has, and reads what they tell.
+    /// Starts the same watches as the spoke, and discards their events.
     pub(super) fn watch(&mut self, uris: Vec<String>) {
         for uri in uris {
             let client = self.client.clone();
             self.watches.spawn(async move {
                 loop {
-                    // One that ends, however that is, begins anew.
+                    // Restart the watch however it ends.
                     let _ = read(&client, &uri).await;
                     tokio::time::sleep(AGAIN).await;
                 }
@@ -51,10 +47,7 @@ impl Bare {
         }
     }
 
-    /// Makes requests of a spoke in their order, as many at once as it does.
-    ///
-    /// # Errors
-    /// One is refused.
+    /// Replays a spoke's requests in order, at the spoke's concurrency.
     pub(super) async fn replay(&self, calls: &[Call], bodies: &BTreeMap<String, Bytes>) -> Result<()> {
         let all = stream::iter(calls).map(|call| self.make(call, bodies));
         all.buffer_unordered(limits::API_REQUESTS_MAX).try_collect().await
@@ -64,7 +57,7 @@ impl Bare {
         let uri = call.uri.as_str();
         let accept = (header::ACCEPT, "application/json");
         let request = if call.is_apply {
-            let body = bodies.get(path(uri)).with_context(|| format!("nothing is known of {uri}"))?;
+            let body = bodies.get(path(uri)).with_context(|| format!("no manifest for {uri}"))?;
             let request = Request::patch(uri).header(header::CONTENT_TYPE, "application/apply-patch+yaml");
             request.header(accept.0, accept.1).body(body.to_vec())?
         } else {
@@ -72,9 +65,9 @@ impl Bare {
         };
         match self.client.request_text(request).await {
             Ok(_) => Ok(()),
-            // A spoke looks whether an object is there before it makes it.
+            // A spoke checks whether an object exists before creating it.
             Err(kube::Error::Api(status)) if status.code == 404 && !call.is_apply => Ok(()),
-            Err(error) => Err(error).with_context(|| format!("{uri} is refused")),
+            Err(error) => Err(error).with_context(|| format!("the request for {uri} failed")),
         }
     }
 }
@@ -82,7 +75,7 @@ impl Bare {
 /// Reads a watch to its end.
 async fn read(client: &Client, uri: &str) -> Result<()> {
     let path = path(uri);
-    // Of these a spoke watches whole objects.
+    // A spoke watches full objects of these kinds, and only metadata of the others.
     let whole = KINDS[1..4].iter().any(|kind| path.ends_with(kind.plural));
     let accept =
         if whole { "application/json" } else { "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1" };
@@ -92,10 +85,7 @@ async fn read(client: &Client, uri: &str) -> Result<()> {
     Ok(())
 }
 
-/// A client of the API server of a kubeconfig that calls itself so.
-///
-/// # Errors
-/// The file cannot be read.
+/// Creates a client with the given User-Agent.
 pub(super) async fn client(kubeconfig: &Path, agent: &'static str) -> Result<Client> {
     let kubeconfig = Kubeconfig::read_from(kubeconfig).context("the kubeconfig cannot be read")?;
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;

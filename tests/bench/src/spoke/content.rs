@@ -1,4 +1,5 @@
-//! What the cluster is to hold: objects of ten kinds, in a few bundles, as a repository and as a bare program has them.
+//! Generates the objects for `spoke`: ten kinds in a few bundles, as repository files and as request bodies for the
+//! reference.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +9,14 @@ use proto_model::object;
 use serde_json::{Value as Json, json};
 use spoke_core::object::owner::{self, Owner};
 
-/// The one namespace of all objects.
 pub(super) const NAMESPACE: &str = "shop";
-/// The cluster's name.
 pub(super) const CLUSTER: &str = "one";
-/// Bundles that share the objects evenly.
+/// Objects are spread evenly over this many bundles.
 pub(super) const BUNDLES: usize = 5;
-/// A label that somebody else changes, and its value in the repository.
+/// The label that the drift benchmark edits, and its value in the repository.
 pub(super) const LABEL: (&str, &str) = ("bench.example.com/edit", "none");
 
-/// The custom kind among them; nobody gives its objects a status.
+/// The CRD of the one custom kind. No controller sets its status.
 pub(super) const DEFINITION: &str = r#"{
   "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
   "metadata": {"name": "widgets.bench.example.com"},
@@ -29,7 +28,7 @@ pub(super) const DEFINITION: &str = r#"{
   }
 }"#;
 
-/// A kind, how its API is reached, and what its objects have beside metadata.
+/// A kind, its API path, and a generator for everything but the metadata.
 #[derive(Clone, Copy)]
 pub(super) struct Kind {
     pub(super) group: &'static str,
@@ -52,8 +51,8 @@ impl Kind {
     }
 }
 
-/// Kinds that need no controller to be well, so that nothing else has the processors; whole objects are watched of
-/// Service, Deployment and Widget, and metadata of the others.
+/// Kinds that are healthy without a controller, so that nothing else uses CPU. The spoke watches full objects of
+/// Service, Deployment and Widget, and only metadata of the others.
 pub(super) const KINDS: [Kind; 10] = [
     kind("", "v1", "ConfigMap", "configmaps", |number| {
         let line = |line: usize| (format!("setting-{line}"), json!(format!("what object {number} has to say of it")));
@@ -61,7 +60,7 @@ pub(super) const KINDS: [Kind; 10] = [
     }),
     kind("", "v1", "Service", "services", |number| {
         let ports = json!([{"name": "http", "port": 80, "protocol": "TCP", "targetPort": 8080}]);
-        // Without an address: a range has fewer than these are.
+        // Headless, because the service IP range is too small for this many.
         json!({"spec": {"clusterIP": "None", "selector": {"app": format!("app-{number}")}, "ports": ports}})
     }),
     kind("apps", "v1", "Deployment", "deployments", |number| {
@@ -115,12 +114,11 @@ const fn kind(
     Kind { group, version, kind, plural, rest }
 }
 
-/// How much of it a run has.
+/// The number of objects and kinds in a run.
 #[derive(Clone, Copy)]
 pub(crate) struct Size {
-    /// In all.
     pub(crate) objects: usize,
-    /// The first so many of [`KINDS`].
+    /// How many of [`KINDS`] are used, from the start.
     pub(crate) kinds: usize,
 }
 
@@ -136,15 +134,14 @@ impl Size {
     }
 }
 
-/// What the names of all objects begin with, and no others.
+/// The name prefix of all benchmark objects, and of no others.
 pub(super) const PREFIX: &str = "object-";
 
-/// An object's name.
 pub(super) fn name(number: usize) -> String {
     format!("{PREFIX}{number}")
 }
 
-/// An object as it stands in the repository; the round is what a commit changes.
+/// An object's manifest. Each commit changes the round annotation.
 fn manifest(size: Size, number: usize, round: usize) -> Json {
     let kind = size.kind(number);
     let mut object = (kind.rest)(number);
@@ -177,10 +174,7 @@ pub(super) fn files(size: Size, round: usize) -> Vec<(String, String)> {
     files
 }
 
-/// What is sent to apply each object at a round, by its path: the manifest with marks as long as those of a spoke.
-///
-/// # Errors
-/// A manifest is none.
+/// The apply request body of each object, by path, with owner labels of the same length as a spoke's.
 pub(super) fn bodies(size: Size, round: usize) -> Result<BTreeMap<String, Bytes>> {
     const HUB: &str = "0123456789abcdef0123456789abcdef";
     let mut bodies = BTreeMap::new();
@@ -188,7 +182,7 @@ pub(super) fn bodies(size: Size, round: usize) -> Result<BTreeMap<String, Bytes>
         let full = format!("main/bundle-{bundle}");
         for number in size.of_bundle(bundle) {
             let mut manifest = manifest(size, number, round);
-            let identity = object::identity(&manifest).map_err(|why| anyhow!("the manifest {why}"))?;
+            let identity = object::identity(&manifest).map_err(|reason| anyhow!("the manifest {reason}"))?;
             let label = owner::label(Owner { hub_id: HUB, bundle: &full }, &identity);
             owner::mark(&mut manifest, &label, &owner::annotation(HUB, 1, [full.as_str()]));
             bodies.insert(size.kind(number).path(&name(number)), Bytes::from(manifest.to_string()));

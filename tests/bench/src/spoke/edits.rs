@@ -1,4 +1,4 @@
-//! Somebody else changes an object, and the spoke puts it right: how long that takes, as a watch tells it.
+//! Measures drift correction: edits objects and times, through a watch, how long the spoke takes to revert them.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -17,59 +17,53 @@ use super::bare::client;
 use super::content::{KINDS, Kind, LABEL, NAMESPACE, Size, name};
 use crate::stats::Times;
 
-/// What somebody else calls himself.
+/// The User-Agent of the editing client.
 const AGENT: &str = "somebody-else/1";
-/// What he writes.
+/// The label value that it writes.
 const EDITED: &str = "edited";
-/// Longest wait for a correction.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two edits, so that each is alone.
+/// The pause between edits, so that corrections do not overlap.
 const SPACING: Duration = Duration::from_millis(300);
 
-/// Something that a watch told.
 enum Told {
-    /// All objects of one kind have been told.
+    /// The initial list of one kind is complete.
     Listed,
-    /// The label of an object.
+    /// The current value of an object's label.
     Label { kind: &'static str, name: String, value: String, at: Instant },
 }
 
-/// What edits and their corrections took.
 #[derive(Default)]
 pub(super) struct Took {
-    /// From the watch telling of the edit to the watch telling of its correction.
+    /// From the watch event for the edit to the watch event for its correction.
     pub(super) seen: Times,
-    /// From sending the edit, so its own request included.
+    /// From sending the edit to the watch event for its correction.
     pub(super) sent: Times,
 }
 
-/// Edits some objects one after another, each of them once.
-///
-/// # Errors
-/// An edit is refused, or never put right.
+/// Edits `edits` different objects, one at a time.
 pub(super) async fn run(kubeconfig: &Path, size: Size, edits: usize) -> Result<Took> {
     let client = client(kubeconfig, AGENT).await?;
-    let (sender, mut told) = unbounded_channel();
+    let (sender, mut updates) = unbounded_channel();
     let mut watches = JoinSet::new();
     for kind in &KINDS[..size.kinds] {
         watches.spawn(follow(client.clone(), *kind, sender.clone()));
     }
     for _ in 0..size.kinds {
-        while !matches!(next(&mut told).await?, Told::Listed) {}
+        while !matches!(next(&mut updates).await?, Told::Listed) {}
     }
-    let mut took = Took::default();
+    let mut timings = Took::default();
     let step = (size.objects / edits).max(1);
     for number in (0..size.objects).step_by(step).take(edits) {
         let kind = size.kind(number);
         let sent = Instant::now();
         edit(&client, kind, &name(number)).await.with_context(|| format!("{} {}", kind.kind, name(number)))?;
-        let edited = until(&mut told, kind, &name(number), EDITED).await?;
-        let corrected = until(&mut told, kind, &name(number), LABEL.1).await?;
-        took.seen.push(corrected.duration_since(edited));
-        took.sent.push(corrected.duration_since(sent));
+        let edited = until(&mut updates, kind, &name(number), EDITED).await?;
+        let corrected = until(&mut updates, kind, &name(number), LABEL.1).await?;
+        timings.seen.push(corrected.duration_since(edited));
+        timings.sent.push(corrected.duration_since(sent));
         tokio::time::sleep(SPACING).await;
     }
-    Ok(took)
+    Ok(timings)
 }
 
 async fn edit(client: &Client, kind: Kind, name: &str) -> Result<()> {
@@ -79,10 +73,10 @@ async fn edit(client: &Client, kind: Kind, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// When a watch told that an object has a label.
-async fn until(told: &mut UnboundedReceiver<Told>, of: Kind, object: &str, wanted: &str) -> Result<Instant> {
+/// Waits until a watch reports the label value on an object, and returns the time of the event.
+async fn until(updates: &mut UnboundedReceiver<Told>, of: Kind, object: &str, wanted: &str) -> Result<Instant> {
     loop {
-        match next(told).await.with_context(|| format!("{} {object} never became {wanted}", of.kind))? {
+        match next(updates).await.with_context(|| format!("{} {object} never became {wanted}", of.kind))? {
             Told::Label { kind, name, value, at } if kind == of.kind && name == object && value == wanted => {
                 return Ok(at);
             }
@@ -91,22 +85,25 @@ async fn until(told: &mut UnboundedReceiver<Told>, of: Kind, object: &str, wante
     }
 }
 
-async fn next(told: &mut UnboundedReceiver<Told>) -> Result<Told> {
-    tokio::time::timeout(PATIENCE, told.recv()).await.context("the watches tell nothing")?.context("the watches ended")
+async fn next(updates: &mut UnboundedReceiver<Told>) -> Result<Told> {
+    tokio::time::timeout(PATIENCE, updates.recv())
+        .await
+        .context("timed out waiting for a watch event")?
+        .context("the watches ended")
 }
 
-/// Tells what happens to the objects of a kind.
-async fn follow(client: Client, kind: Kind, told: UnboundedSender<Told>) -> Result<()> {
+/// Forwards the watch events of one kind.
+async fn follow(client: Client, kind: Kind, updates: UnboundedSender<Told>) -> Result<()> {
     let api: Api<PartialObjectMeta<DynamicObject>> = Api::namespaced_with(client, NAMESPACE, &resource(kind));
     let mut events = std::pin::pin!(watcher(api, watcher::Config::default()));
     while let Some(event) = events.next().await {
         let at = Instant::now();
         match event? {
-            Event::InitDone => told.send(Told::Listed)?,
+            Event::InitDone => updates.send(Told::Listed)?,
             Event::Apply(object) => {
                 let value = object.metadata.labels.and_then(|mut labels| labels.remove(LABEL.0)).unwrap_or_default();
                 let name = object.metadata.name.unwrap_or_default();
-                told.send(Told::Label { kind: kind.kind, name, value, at })?;
+                updates.send(Told::Label { kind: kind.kind, name, value, at })?;
             }
             _ => {}
         }

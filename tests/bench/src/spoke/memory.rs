@@ -1,4 +1,4 @@
-//! What a process has in memory, as Linux accounts for it.
+//! Reads a process's memory use from `/proc`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,31 +6,25 @@ use std::fs;
 
 use anyhow::{Context as _, Result};
 
-/// Size of the stack of a thread that Rust starts.
+/// The default stack size of a Rust thread.
 const STACK_KIB: u64 = 2 * 1024;
 
 /// Memory of one process, in KiB.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Memory {
-    /// Resident, in all.
     pub(super) resident: u64,
-    /// Of it: of nobody's file.
+    /// Resident memory that is not backed by a file.
     pub(super) anonymous: u64,
-    /// Of it: pages of files, which other processes may share.
+    /// Resident file-backed memory, which other processes may share.
     pub(super) file: u64,
-    /// The most that was ever resident.
+    /// Peak resident memory.
     pub(super) peak: u64,
-    /// What is shared counted in parts.
+    /// Proportional set size (PSS).
     pub(super) proportional: u64,
-    /// Threads.
     pub(super) threads: u64,
 }
 
 impl Memory {
-    /// Of a process.
-    ///
-    /// # Errors
-    /// It does not run.
     pub(super) fn of(pid: u32) -> Result<Self> {
         let status = read(pid, "status")?;
         let rollup = read(pid, "smaps_rollup")?;
@@ -51,7 +45,7 @@ impl fmt::Display for Memory {
         let Self { resident, anonymous, file, peak, proportional, threads } = self;
         write!(
             f,
-            "{} MiB: {} anonymous, {} of files; PSS {}, peak {}; {threads} threads",
+            "{} MiB: {} anonymous, {} file-backed; PSS {}, peak {}; {threads} threads",
             mib(*resident),
             mib(*anonymous),
             mib(*file),
@@ -69,16 +63,13 @@ fn read(pid: u32, file: &str) -> Result<String> {
     fs::read_to_string(format!("/proc/{pid}/{file}")).with_context(|| format!("no process {pid}"))
 }
 
-/// A number of `/proc/PID/status` or `smaps`, which are KiB except for counts.
+/// Parses a field of `/proc/PID/status` or `smaps`. Sizes are in KiB.
 fn field(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// Resident KiB of a process by what is mapped there.
-///
-/// # Errors
-/// It does not run.
+/// A process's resident KiB, by kind of mapping.
 pub(super) fn account(pid: u32) -> Result<BTreeMap<&'static str, u64>> {
     let program = fs::read_link(format!("/proc/{pid}/exe")).with_context(|| format!("no process {pid}"))?;
     Ok(accounted(&read(pid, "smaps")?, &program.to_string_lossy()))
@@ -86,14 +77,14 @@ pub(super) fn account(pid: u32) -> Result<BTreeMap<&'static str, u64>> {
 
 fn accounted(smaps: &str, program: &str) -> BTreeMap<&'static str, u64> {
     let mut sums = BTreeMap::new();
-    let mut what = "";
+    let mut category = "";
     for line in smaps.lines() {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        match words.as_slice() {
-            [range, rights, _, _, _, name @ ..] if range.contains('-') && !range.ends_with(':') => {
-                what = class(range, rights, &name.join(" "), program);
+        let columns: Vec<&str> = line.split_whitespace().collect();
+        match columns.as_slice() {
+            [range, permissions, _, _, _, name @ ..] if range.contains('-') && !range.ends_with(':') => {
+                category = class(range, permissions, &name.join(" "), program);
             }
-            ["Rss:", kib, "kB"] => *sums.entry(what).or_default() += kib.parse::<u64>().unwrap_or(0),
+            ["Rss:", kib, "kB"] => *sums.entry(category).or_default() += kib.parse::<u64>().unwrap_or(0),
             _ => {}
         }
     }
@@ -101,16 +92,16 @@ fn accounted(smaps: &str, program: &str) -> BTreeMap<&'static str, u64> {
     sums
 }
 
-/// What a mapping is for. A stack of a thread is told by its size.
-fn class(range: &str, rights: &str, name: &str, program: &str) -> &'static str {
+/// Classifies a mapping. Thread stacks are recognized by their size.
+fn class(range: &str, permissions: &str, name: &str, program: &str) -> &'static str {
     let ends = range.split_once('-').map(|(from, to)| (u64::from_str_radix(from, 16), u64::from_str_radix(to, 16)));
     let kib = match ends {
         Some((Ok(from), Ok(to))) => to.saturating_sub(from) / 1024,
         _ => 0,
     };
-    let writable = rights.contains('w');
+    let writable = permissions.contains('w');
     match name {
-        _ if name == program && rights.contains('x') => "program: code",
+        _ if name == program && permissions.contains('x') => "program: code",
         _ if name == program && writable => "program: variables",
         _ if name == program => "program: constants, relocated data",
         "[heap]" => "heap: first arena",
@@ -146,7 +137,7 @@ Rss:                   0 kB
 ";
 
     #[test]
-    fn every_mapping_is_accounted_for() {
+    fn classifies_every_mapping() {
         let sums = accounted(SMAPS, "/opt/some program");
         let expected = [
             ("heap: first arena", 300),
@@ -160,7 +151,7 @@ Rss:                   0 kB
     }
 
     #[test]
-    fn this_process_has_memory() {
+    fn reads_memory_of_own_process() {
         let own = Memory::of(std::process::id()).unwrap();
         assert!(own.resident >= own.anonymous + own.file && own.peak >= own.resident && own.threads >= 1);
         let sum: u64 = account(std::process::id()).unwrap().values().sum();

@@ -1,7 +1,7 @@
-//! What one spoke costs on a real API server: applies a second against a bare loop that makes the same requests,
-//! memory, processor time and requests while nothing happens, and how soon it puts right what somebody else changed.
+//! Benchmarks one spoke on a real API server: applies per second against a minimal loop that sends the same requests,
+//! idle memory, CPU and requests, and the latency of drift correction.
 //!
-//! Requests are counted, and applying is timed, by the API servers' audit logs, the same way for both.
+//! Requests are counted and timed from the API servers' audit logs, in the same way for the spoke and the reference.
 
 mod bare;
 mod content;
@@ -27,15 +27,15 @@ use requests::{Requests, SPOKE};
 
 pub(crate) use content::Size;
 
-/// Objects that somebody else changes.
+/// The number of objects edited to measure drift correction.
 const EDITS: usize = 50;
-/// Commits of a run that applies everything anew, at most; fewer of many objects.
+/// The maximum number of commits that change every object. Large runs use fewer.
 const ROUNDS_MAX: usize = 5;
-/// Longest wait for a commit to be applied, and for a spoke to have nothing left to do.
+/// The longest wait for a commit to be applied, or for the spoke to become idle.
 const PATIENCE: Duration = Duration::from_secs(600);
-/// Between two looks at the hub: what the times to Applied may be off by. Each is a process, so not often.
+/// The interval between status checks, which limits the precision of the time to Applied. Each check starts a process.
 const POLL: Duration = Duration::from_millis(500);
-/// For how long a spoke does nothing before it counts as idle.
+/// How long a spoke must be inactive to count as idle.
 const REST: Duration = Duration::from_secs(30);
 
 /// A hub, a spoke on a real cluster, and a cluster for the reference.
@@ -46,10 +46,6 @@ struct Site {
     size: Size,
 }
 
-/// Measures, and prints what it found.
-///
-/// # Errors
-/// A part of it fails or takes too long.
 pub(crate) async fn run(size: Size, rounds: usize, idle: Duration) -> Result<()> {
     let mut site = Site::start(size)?;
     show(&[("objects, kinds, bundles", format!("{}, {}, {}", size.objects, size.kinds, content::BUNDLES))]);
@@ -63,9 +59,9 @@ pub(crate) async fn run(size: Size, rounds: usize, idle: Duration) -> Result<()>
     site.edits().await
 }
 
-/// How fast something was applied.
+/// Apply throughput.
 struct Applied {
-    /// From the first look, dry-run or apply to the last, at the API server.
+    /// From the first get, dry run or apply to the last, at the API server.
     span: Duration,
     objects: usize,
 }
@@ -80,7 +76,7 @@ impl Applied {
     }
 
     fn show(&self) -> String {
-        format!("{:.0} a second ({} in {:.2} s)", self.per_sec(), self.objects, self.span.as_secs_f64())
+        format!("{:.0} per second ({} in {:.2} s)", self.per_sec(), self.objects, self.span.as_secs_f64())
     }
 }
 
@@ -88,7 +84,7 @@ impl Site {
     fn start(size: Size) -> Result<Self> {
         let options = vec![Options::bare(CLUSTER), Options::bare("reference")];
         let mut clusters = Cluster::start_all(options)?.into_iter();
-        let (cluster, other) = clusters.next().zip(clusters.next()).context("no two clusters")?;
+        let (cluster, other) = clusters.next().zip(clusters.next()).context("expected two clusters")?;
         for one in [&cluster, &other] {
             one.kubectl_text(["create", "-f", "-"], DEFINITION)?;
             one.kubectl_text(["wait", "--for=condition=Established", "crd", "--all", "--timeout=60s"], "")?;
@@ -100,7 +96,7 @@ impl Site {
         }
         let head = fleet.repo.commit("the first")?;
         fleet.start_hub()?;
-        fleet.wait("everything read", |status| status["sources"][0]["commit"] == head)?;
+        fleet.wait("the hub has read the commit", |status| status["sources"][0]["commit"] == head)?;
         Ok(Self { fleet, cluster, other, size })
     }
 
@@ -112,7 +108,7 @@ impl Site {
         Ok(procfs::cpu_time(self.pid()?)?.own)
     }
 
-    /// The spoke joins and applies everything; then the reference does.
+    /// Measures the first apply of all objects, by the spoke and then by the reference.
     async fn first(&mut self, bare: &mut Bare) -> Result<()> {
         let (moment, start) = (requests::now(), Instant::now());
         self.fleet.join(CLUSTER, Where::Kube(self.cluster.kubeconfig()))?;
@@ -124,13 +120,13 @@ impl Site {
         let bodies = content::bodies(self.size, 0)?;
         let moment = requests::now();
         bare.replay(&spoke.calls(), &bodies).await?;
-        let alone = Applied::of(&Requests::since(&self.other, bare::AGENT, &moment)?)?;
+        let reference = Applied::of(&Requests::since(&self.other, bare::AGENT, &moment)?)?;
         let applied = Applied::of(&spoke)?;
         show(&[
-            ("first: spoke started -> hub says Applied", format!("{:.1} s", took.as_secs_f64())),
+            ("first: spoke started -> hub reports Applied", format!("{:.1} s", took.as_secs_f64())),
             ("  applies at the API server", applied.show()),
-            ("  bare loop, the same requests", alone.show()),
-            ("  ratio", format!("{:.0} %", 100.0 * applied.per_sec() / alone.per_sec())),
+            ("  bare loop, the same requests", reference.show()),
+            ("  ratio", format!("{:.0} %", 100.0 * applied.per_sec() / reference.per_sec())),
             ("  spoke's requests", spoke.counts()),
             ("  watches, which the bare loop has too", spoke.watches().len().to_string()),
             ("  spoke's CPU since its start", format!("{} ms", self.cpu()?.as_millis())),
@@ -139,9 +135,10 @@ impl Site {
         Ok(())
     }
 
-    /// Commits that change every object, in turns with the reference so that both meet the same machine.
+    /// Measures commits that change every object, alternating with the reference so that both see the same machine
+    /// load.
     async fn again(&self, bare: &Bare, rounds: usize) -> Result<()> {
-        let (mut until, mut spans, mut alone) = (Times::default(), Times::default(), Times::default());
+        let (mut until, mut durations, mut reference) = (Times::default(), Times::default(), Times::default());
         let mut counts = String::new();
         let before = self.cpu()?;
         for round in 1..=rounds {
@@ -152,14 +149,14 @@ impl Site {
             self.applied(&self.fleet.repo.commit("a change of everything")?).await?;
             until.push(start.elapsed());
             let spoke = Requests::since(&self.cluster, SPOKE, &moment)?;
-            ensure!(spoke.applies() == self.size.objects, "{} were applied", spoke.applies());
-            spans.push(spoke.span()?);
+            ensure!(spoke.applies() == self.size.objects, "expected one apply per object, got {}", spoke.applies());
+            durations.push(spoke.span()?);
             counts = spoke.counts();
 
             let bodies = content::bodies(self.size, round)?;
             let moment = requests::now();
             bare.replay(&spoke.calls(), &bodies).await?;
-            alone.push(Requests::since(&self.other, bare::AGENT, &moment)?.span()?);
+            reference.push(Requests::since(&self.other, bare::AGENT, &moment)?.span()?);
         }
         if rounds == 0 {
             return Ok(());
@@ -167,19 +164,19 @@ impl Site {
         let cpu = (self.cpu()? - before).as_secs_f64() * 1000.0 / rounds as f64;
         let per_sec = |times: &Times| format!("{:.0}", self.size.objects as f64 * 1000.0 / times.median());
         show(&[
-            ("all changed: commit -> hub says Applied", until.to_string()),
-            ("  first request -> last apply", spans.to_string()),
-            ("  bare loop: the same", alone.to_string()),
-            ("  applies a second: spoke, bare loop", format!("{}, {}", per_sec(&spans), per_sec(&alone))),
-            ("  ratio", format!("{:.0} %", 100.0 * alone.median() / spans.median())),
-            ("  spoke's requests of the last", counts),
+            ("all changed: commit -> hub reports Applied", until.to_string()),
+            ("  first request -> last apply", durations.to_string()),
+            ("  bare loop: the same", reference.to_string()),
+            ("  applies per second: spoke, bare loop", format!("{}, {}", per_sec(&durations), per_sec(&reference))),
+            ("  ratio", format!("{:.0} %", 100.0 * reference.median() / durations.median())),
+            ("  spoke's requests for the last commit", counts),
             ("  spoke's CPU for one such commit", format!("{cpu:.0} ms")),
             ("  spoke's memory now", Memory::of(self.pid()?)?.to_string()),
         ]);
         Ok(())
     }
 
-    /// Waits until the spoke does nothing but what an idle one does.
+    /// Waits until the spoke sends only the requests of an idle spoke.
     async fn rest(&self) -> Result<()> {
         let start = Instant::now();
         loop {
@@ -187,48 +184,48 @@ impl Site {
             tokio::time::sleep(REST).await;
             let since = Requests::since(&self.cluster, SPOKE, &moment)?;
             if since.is_idle() {
-                show(&[("at rest after", format!("{:.0} s", (start.elapsed() - REST).as_secs_f64()))]);
+                show(&[("idle after", format!("{:.0} s", (start.elapsed() - REST).as_secs_f64()))]);
                 return Ok(());
             }
-            ensure!(start.elapsed() < PATIENCE, "the spoke comes to no rest: {}", since.counts());
+            ensure!(start.elapsed() < PATIENCE, "timed out waiting for the spoke to become idle: {}", since.counts());
         }
     }
 
-    /// Looks at the spoke while nothing happens.
+    /// Measures the idle spoke.
     async fn idle(&self, time: Duration) -> Result<()> {
         let (moment, start, before) = (requests::now(), Instant::now(), self.cpu()?);
         tokio::time::sleep(time).await;
         let (cpu, took) = (self.cpu()? - before, start.elapsed());
         let requests = Requests::since(&self.cluster, SPOKE, &moment)?;
-        let a_minute = |count: usize| count as f64 * 60.0 / took.as_secs_f64();
+        let per_minute = |count: usize| count as f64 * 60.0 / took.as_secs_f64();
         show(&[
             ("idle for", format!("{:.0} s", took.as_secs_f64())),
             ("  requests", requests.counts()),
             (
-                "  a minute: all, Lease",
-                format!("{:.1}, {:.1}", a_minute(requests.len()), a_minute(requests.renewals())),
+                "  per minute: all, Lease",
+                format!("{:.1}, {:.1}", per_minute(requests.len()), per_minute(requests.renewals())),
             ),
             ("  CPU", format!("{} ms, {:.2} mCPU", cpu.as_millis(), cpu.as_secs_f64() * 1000.0 / took.as_secs_f64())),
             ("  memory", Memory::of(self.pid()?)?.to_string()),
         ]);
-        for (what, kib) in memory::account(self.pid()?)? {
-            show(&[(&format!("    {what}"), format!("{kib} KiB"))]);
+        for (category, kib) in memory::account(self.pid()?)? {
+            show(&[(&format!("    {category}"), format!("{kib} KiB"))]);
         }
         Ok(())
     }
 
-    /// Somebody else changes objects.
+    /// Measures drift correction.
     async fn edits(&self) -> Result<()> {
         let (moment, before) = (requests::now(), self.cpu()?);
         let took = edits::run(&self.cluster.kubeconfig(), self.size, EDITS).await?;
         let cpu = (self.cpu()? - before).as_secs_f64() * 1000.0 / EDITS as f64;
-        // What is told of it comes a little later.
+        // Events and status updates about the corrections are written a little later.
         tokio::time::sleep(Duration::from_secs(10)).await;
         let requests = Requests::since(&self.cluster, SPOKE, &moment)?;
         let shown = |times: &Times| format!("{times}, p95 {:.1} ms", times.percentile(95));
         show(&[
-            ("edit -> correction, both as a watch tells", shown(&took.seen)),
-            ("  with the request that edits", shown(&took.sent)),
+            ("edit -> correction, as seen by a watch", shown(&took.seen)),
+            ("  including the edit request", shown(&took.sent)),
             ("  applies for each edit", format!("{:.2}", requests.applies() as f64 / EDITS as f64)),
             ("  requests for all edits", requests.counts()),
             ("  spoke's CPU for each", format!("{cpu:.1} ms")),
@@ -236,7 +233,7 @@ impl Site {
         Ok(())
     }
 
-    /// Waits until the hub says that all bundles are Applied at a commit.
+    /// Waits until the hub reports all bundles as Applied at a commit.
     async fn applied(&self, commit: &str) -> Result<()> {
         let deadline = Instant::now() + PATIENCE;
         loop {

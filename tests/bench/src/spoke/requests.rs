@@ -1,4 +1,4 @@
-//! The requests of one program at an API server, out of its audit log: how many of what, and when.
+//! Counts and times one client's requests from an API server's audit log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use tests_tools::audit::Entry;
 
 use super::content::PREFIX;
 
-/// What the spoke calls itself, before its version.
+/// The prefix of the spoke's User-Agent.
 pub(super) const SPOKE: &str = "drover-spoke/";
 
-/// A moment, as audit logs write it.
+/// The current time in the audit log's format.
 pub(super) fn now() -> String {
     jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S%.6fZ").to_string()
 }
@@ -22,39 +22,35 @@ pub(super) fn path(uri: &str) -> &str {
     uri.split('?').next().unwrap_or_default()
 }
 
-/// A request about an object of a bundle, to be made again.
+/// A request for a bundle's object, which the reference replays.
 pub(super) struct Call {
     /// Path and query.
     pub(super) uri: String,
-    /// An apply or dry-run; otherwise a look.
+    /// True for an apply or dry run, false for a get.
     pub(super) is_apply: bool,
 }
 
-/// Some requests, in the order of the log.
+/// Requests in audit log order.
 pub(super) struct Requests(Vec<Entry>);
 
 impl Requests {
-    /// Those of a program that arrived since a moment.
-    ///
-    /// # Errors
-    /// The log cannot be read.
+    /// The requests with this User-Agent prefix that arrived at or after `moment`.
     pub(super) fn since(cluster: &Cluster, agent: &str, moment: &str) -> Result<Self> {
         let mut entries = cluster.audit()?;
         entries.retain(|entry| entry.user_agent.starts_with(agent) && entry.at.as_str() >= moment);
         Ok(Self(entries))
     }
 
-    /// How many there are.
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Those that renew the Lease.
+    /// The number of Lease renewals.
     pub(super) fn renewals(&self) -> usize {
         self.0.iter().filter(|entry| is_renewal(entry)).count()
     }
 
-    /// Whether nothing happened but what an idle spoke does: renewals, watches that go on, single looks.
+    /// Whether all requests are those of an idle spoke: Lease renewals, watches and gets of single objects.
     pub(super) fn is_idle(&self) -> bool {
         self.0.iter().all(|entry| is_renewal(entry) || entry.verb == "watch" || is_look(entry))
     }
@@ -64,22 +60,19 @@ impl Requests {
         self.0.iter().filter(|entry| is_apply(entry) && !is_dry(entry)).count()
     }
 
-    /// All looks, dry-runs and applies of objects, in order of their arrival.
+    /// All gets, dry runs and applies of objects, in order of arrival.
     pub(super) fn calls(&self) -> Vec<Call> {
         let mut calls: Vec<&Entry> = self.0.iter().filter(|entry| is_apply(entry) || is_look(entry)).collect();
         calls.sort_by(|one, other| one.at.cmp(&other.at));
         calls.into_iter().map(|entry| Call { uri: entry.uri.clone(), is_apply: is_apply(entry) }).collect()
     }
 
-    /// From the arrival of the first look, dry-run or apply to that of the last.
-    ///
-    /// # Errors
-    /// There is none.
+    /// The time from the first get, dry run or apply to the last.
     pub(super) fn span(&self) -> Result<Duration> {
         let about = self.0.iter().filter(|entry| is_apply(entry) || is_look(entry));
         let mut times = about.map(|entry| entry.at.as_str());
-        let first = times.clone().min().context("nothing was asked for")?;
-        let last = times.by_ref().max().context("nothing was asked for")?;
+        let first = times.clone().min().context("the audit log has no object requests")?;
+        let last = times.by_ref().max().context("the audit log has no object requests")?;
         let (first, last): (jiff::Timestamp, jiff::Timestamp) = (first.parse()?, last.parse()?);
         Ok(last.duration_since(first).try_into()?)
     }
@@ -91,7 +84,7 @@ impl Requests {
         by_path.into_values().map(str::to_owned).collect()
     }
 
-    /// How many of each verb and resource; objects of bundles are counted together. Refused ones are told apart.
+    /// Counts by verb and resource. Bundle objects are counted together, and failed requests separately.
     pub(super) fn counts(&self) -> String {
         let mut counts: BTreeMap<String, usize> = BTreeMap::new();
         for entry in &self.0 {
@@ -107,8 +100,8 @@ fn what(entry: &Entry) -> String {
         return if is_dry(entry) { "dry-runs".to_owned() } else { "applies".to_owned() };
     }
     if is_look(entry) {
-        let found = if is_ok(entry) { "" } else { " that is not there" };
-        return format!("looks at an object{found}");
+        let found = if is_ok(entry) { "" } else { " (not found)" };
+        return format!("object gets{found}");
     }
     let resource = if entry.resource.is_empty() { path(&entry.uri) } else { &entry.resource };
     let refused = if is_ok(entry) { String::new() } else { format!(" ({})", entry.code) };
@@ -127,7 +120,7 @@ fn is_look(entry: &Entry) -> bool {
     entry.verb == "get" && entry.name.starts_with(PREFIX)
 }
 
-/// Server-side applies are the only patches that force. The spoke's own records are written so, too.
+/// Only server-side applies use `force`. The name check excludes the spoke's own records.
 fn is_apply(entry: &Entry) -> bool {
     entry.verb == "patch" && entry.uri.contains("force=true") && entry.name.starts_with(PREFIX)
 }
@@ -147,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_told_apart() {
+    fn classifies_requests() {
         let about = |verb, uri, at, code| Entry { name: "object-1".into(), ..entry(verb, "secrets", uri, at, code) };
         let requests = Requests(vec![
             about("patch", "/a?fieldManager=m&force=true&dryRun=All", "2026-01-01T00:00:01.600000Z", 200),
@@ -162,7 +155,7 @@ mod tests {
         ]);
         assert_eq!(
             requests.counts(),
-            "1 applies, 1 dry-runs, 1 get /api, 1 looks at an object that is not there, 1 patch secrets, \
+            "1 applies, 1 dry-runs, 1 get /api, 1 object gets (not found), 1 patch secrets, \
              1 patch secrets (409), 1 update leases, 2 watch roles"
         );
         assert_eq!(requests.span().unwrap(), Duration::from_millis(1250));
@@ -180,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_spoke_writes_nothing_but_its_lease() {
+    fn idle_spoke_writes_only_its_lease() {
         let of = |verb, resource, uri| entry(verb, resource, uri, "2026-01-01T00:00:01.000000Z", 200);
         let (renewal, watch) = (of("update", "leases", "/l"), of("watch", "roles", "/roles?watch=true"));
         assert!(Requests(vec![renewal.clone(), watch]).is_idle());
