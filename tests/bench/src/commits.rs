@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 
-use crate::lone::{Lone, Took};
 use crate::show;
+use crate::standalone_hub::{Lone, Took};
 use crate::stats::Times;
 
 /// Declared clusters; each runs every bundle.

@@ -3,24 +3,24 @@
 //!
 //! `make bench` runs all of them in the release profile. Hubs, spokes and references run as separate processes.
 
-mod behind;
 mod child;
 mod commits;
 mod connected;
 mod delivery;
-mod entries;
 mod failover;
+mod first_read;
+mod lagging_replica;
 mod log;
-mod lone;
+mod log_append;
 mod metrics;
 mod planner;
 mod push;
-mod reading;
 mod reference;
 mod renders;
 mod restart;
 mod spoke;
 mod spokes;
+mod standalone_hub;
 mod stats;
 mod waves;
 
@@ -148,13 +148,13 @@ fn measure(args: &Args) -> Result<()> {
                 fleet.show(shape, &bare);
             }
             Measure::Failover => runtime(2)?.block_on(failover::run(shape, args.kills))?,
-            Measure::Behind => behind::run(args.kills)?,
-            Measure::Entries => runtime(2)?.block_on(entries::run())?,
+            Measure::Behind => lagging_replica::run(args.kills)?,
+            Measure::Entries => runtime(2)?.block_on(log_append::run())?,
             Measure::Restart => runtime(2)?.block_on(restart::run())?,
             Measure::Planner => planner::run()?,
             Measure::Waves => runtime(2)?.block_on(waves::run(Shape { spokes: args.wave, ..shape }))?,
             Measure::Commits => commits::run(args.rounds)?,
-            Measure::Reading => reading::run(args.rounds)?,
+            Measure::Reading => first_read::run(args.rounds)?,
             Measure::Renders => renders::run(args.rounds)?,
             Measure::Push => runtime(2)?.block_on(push::run(args.rounds))?,
             Measure::Spoke => {

@@ -10,8 +10,8 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use tests_tools::process;
 use tests_tools::tools::{self, Program};
 
-use crate::lone::Lone;
 use crate::show;
+use crate::standalone_hub::Lone;
 use crate::stats::Times;
 
 /// The number of bundles, each with one chart.

@@ -9,8 +9,8 @@ use hub_server::log::Replicated;
 use proto_wire::control::StatusRequest;
 
 use crate::commits::clusters;
-use crate::lone::Lone;
 use crate::show;
+use crate::standalone_hub::Lone;
 
 /// The number of clusters, of bundles on each cluster, and of objects per bundle.
 const CLUSTERS: usize = 1_000;

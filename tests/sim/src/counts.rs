@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use spoke_core::port::Reason;
 
 macro_rules! counted {
-    ($(#[$doc:meta])* $name:ident { $($(#[$word_doc:meta])* $word:ident),+ $(,)? }) => {
+    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident),+ $(,)? }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum $name { $($(#[$word_doc])* $word),+ }
+        pub enum $name { $($(#[$variant_doc])* $variant),+ }
 
         impl $name {
-            pub const ALL: &'static [Self] = &[$(Self::$word),+];
+            pub const ALL: &'static [Self] = &[$(Self::$variant),+];
         }
     };
 }
@@ -24,9 +24,9 @@ counted! {
         /// A stream stayed open at both ends but delivered nothing.
         HalfOpen,
         /// A message of an earlier stream arrived on a later one.
-        LateToSpoke,
+        StaleMessage,
         /// A report arrived twice.
-        Doubled,
+        ReportDuplicated,
         /// A message was delayed, along with all messages behind it.
         Delayed,
         /// A spoke did not read for a while.
@@ -39,7 +39,7 @@ counted! {
         StoreFailed,
         HubKilled,
         /// A replica was temporarily partitioned from the others.
-        ReplicaCutOff,
+        ReplicaPartitioned,
         /// A replica received committed entries late.
         ReplicaBehind,
         LeaderLost,
@@ -50,26 +50,26 @@ counted! {
         EntryLost,
         HubFromSnapshot,
         /// The hub was restored from a backup.
-        HubOlder,
+        HubRestored,
         /// A request was executed but its response was lost.
-        AnswerLost,
+        ResponseLost,
         /// A request was executed after the spoke that sent it had died.
-        RequestOfTheDead,
-        ServerAway,
+        RequestAfterKill,
+        ApiServerDown,
         WatchRestarted,
         /// Another client edited an object.
         ForeignEdit,
         /// Another client removed an object's owner labels.
-        MarksRemoved,
+        OwnerLabelsRemoved,
         ForeignDelete,
         /// Another client replaced an object just before the spoke deleted it.
         ForeignReplace,
         /// Another client created an object that a bundle was about to apply.
-        ForeignMade,
+        ForeignCreate,
         /// Another client edited the data of a ConfigMap.
-        ForeignTune,
+        ForeignDataEdit,
         /// Another client disabled reconciliation of an object by annotation.
-        HandsOff,
+        ReconcileDisabled,
         /// An API server throttled all requests.
         Throttling,
         QuotaFull,
@@ -78,7 +78,7 @@ counted! {
         WebhookDown,
         DryRunsRefused,
         /// Another client copied an object under a new name, including its owner labels.
-        MarksCopied,
+        OwnerLabelsCopied,
         /// A workload failed or stalled.
         WorkloadFailed,
         LedgerLost,
@@ -102,13 +102,13 @@ counted! {
         /// A commit moved an object from one bundle to another.
         ObjectMoved,
         /// A commit put one object into two bundles.
-        ObjectDoubled,
+        ObjectDuplicated,
         BundleAdded,
         BundleRemoved,
         BundleEmptied,
         BundleRenamed,
         /// A commit made a bundle fail to render.
-        BundleSpoiled,
+        RenderBroken,
         SettingsChanged,
         VariableChanged,
         /// A commit changed a variable that is used in object names.
@@ -116,12 +116,12 @@ counted! {
         GuardChanged,
         /// A commit changed a rollout policy.
         PolicyChanged,
-        WaveBegun,
+        WaveStarted,
         RolledOut,
         /// A rollout stopped because too many clusters failed.
         RolloutFailed,
         /// An operator acted on a rollout, other than by rolling back.
-        Steered,
+        RolloutAction,
         /// An operator rolled a bundle back to an older release.
         RolledBack,
         /// A commit restored earlier content.
@@ -150,13 +150,13 @@ counted! {
         /// An object that requires confirmation was deleted.
         Confirmed,
         /// An object was pruned before its replacements were applied.
-        WentFirst,
+        PrunedFirst,
         /// An object was recreated while its dependents were orphaned.
-        ReplacedAlone,
+        RecreatedOrphaning,
         /// Owner labels were removed from an object annotated to be kept.
         Kept,
         /// Owner labels were removed from an object because its bundle or cluster was removed.
-        LeftBehind,
+        Orphaned,
         /// An object's fields were transferred between bundles.
         HandedOver,
         /// A bundle adopted the fields of an object created by another client.
@@ -166,7 +166,7 @@ counted! {
         /// A ledger was rebuilt from owner labels.
         Rebuilt,
         /// A spoke executed a local suspend or resume command.
-        OrderObeyed,
+        LocalCommandDone,
         /// A request exceeded a quota.
         OutOfQuota,
         /// An operator resumed a hub that was restored from a backup.
@@ -176,7 +176,7 @@ counted! {
         /// A follower forwarded a stream's command to the leader.
         Relayed,
         /// A replica redirected a spoke to another replica.
-        SentElsewhere,
+        Redirected,
         /// A delta was refused by a spoke.
         Nacked,
         /// A spoke requested missing bodies.

@@ -17,7 +17,7 @@ mod queue;
 mod repo;
 mod rng;
 mod run;
-mod story;
+mod trace;
 mod world;
 
 pub use bodies::{Bodies, Expected, Wanted};

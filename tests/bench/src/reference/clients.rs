@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
-use parking_lot::Mutex;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use proto_model::limits;
 use proto_wire::sync::sync_client::SyncClient;
 use proto_wire::sync::{Ack, SpokeMessage, hub_message, spoke_message::Kind};

@@ -1,13 +1,13 @@
 //! The reference server for `delivery`. It broadcasts to all clients and times their acks.
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use anyhow::Result;
-use parking_lot::Mutex;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use proto_model::limits;
 use proto_wire::sync::sync_server::{Sync, SyncServer};
 use proto_wire::sync::{Chunk, HubMessage, SpokeMessage, hub_message::Kind};

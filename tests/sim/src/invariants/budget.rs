@@ -6,7 +6,7 @@ use hub_core::state::Fleet;
 use hub_core::state::command::{BundleMoves, Command};
 use hub_core::state::rollout::State;
 
-use super::{Context, Invariant, Seen, pace};
+use super::{Context, Invariant, Seen, pacing};
 
 #[derive(Debug, Default)]
 pub struct Budget;
@@ -15,9 +15,9 @@ fn moved(moves: &BundleMoves, before: &Fleet, after: &Fleet) -> Result<(), Strin
     let name = &moves.bundle;
     let Some(bundle) = before.bundles.get(name).filter(|_| !moves.clusters.is_empty()) else { return Ok(()) };
     let Some(mut rollout) = bundle.rollout.as_deref().cloned() else { return Ok(()) };
-    pace::take(&mut rollout, moves, after.clock_millis);
+    pacing::take(&mut rollout, moves, after.clock_millis);
     let failed = (&rollout.failed.0 - &rollout.forgiven.0) - &rollout.skipped.0;
-    let is_strict = rollout.policy.on_failure != OnFailure::Continue && !pace::is_hasty(&rollout);
+    let is_strict = rollout.policy.on_failure != OnFailure::Continue && !pacing::is_hasty(&rollout);
     if !is_strict || rollout.state != State::Running || failed.is_empty() {
         return Ok(());
     }

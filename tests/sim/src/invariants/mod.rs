@@ -27,29 +27,29 @@
 //! | – | [`waves`] | a wave gets the goal only in order, and after any required approval |
 //! | – | [`planner`] | incremental planning equals full planning |
 
-pub mod asked;
-pub mod back;
+pub mod applied_reports;
 pub mod bounds;
 pub mod budget;
 pub mod deletes;
 pub mod guard;
 pub mod hello;
 pub mod hub_loss;
+mod last_read;
 pub mod lease;
 pub mod ledger_first;
 pub mod liveness;
-mod looked;
+pub mod no_auto_retry;
 pub mod no_content;
-pub mod older_health;
+pub mod object_policy;
 pub mod one_content;
 pub mod one_owner;
-pub mod pace;
+pub mod pacing;
 pub mod planner;
 pub mod recovery;
 pub mod replay;
+pub mod stale_health;
 pub mod suspended;
-pub mod tried;
-pub mod truthful;
+pub mod unproven;
 pub mod waves;
 pub mod windows;
 
@@ -183,8 +183,8 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<replay::Replay>::default(),
         Box::<one_content::OneContent>::default(),
         Box::<hello::Hello>::default(),
-        Box::<older_health::OlderHealth>::default(),
-        Box::<truthful::Truthful>::default(),
+        Box::<stale_health::OlderHealth>::default(),
+        Box::<applied_reports::Truthful>::default(),
         Box::<ledger_first::LedgerFirst>::default(),
         Box::<one_owner::OneOwner>::default(),
         Box::<deletes::Deletes>::default(),
@@ -192,16 +192,16 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<lease::Lease>::default(),
         Box::<recovery::Recovery>::default(),
         Box::<suspended::Suspended>::default(),
-        Box::<asked::Asked>::default(),
+        Box::<object_policy::Asked>::default(),
         Box::<bounds::Bounds>::default(),
         Box::<no_content::NoContent>::default(),
         Box::<liveness::Rest>::default(),
         Box::<planner::Planner>::default(),
-        Box::<tried::Tried>::default(),
-        Box::<pace::Pace>::default(),
+        Box::<unproven::Tried>::default(),
+        Box::<pacing::Pace>::default(),
         Box::<budget::Budget>::default(),
         Box::<windows::WindowsKept>::default(),
-        Box::<back::Back>::default(),
+        Box::<no_auto_retry::Back>::default(),
         Box::<waves::Waves>::default(),
     ]
 }

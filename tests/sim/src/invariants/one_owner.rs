@@ -14,7 +14,7 @@ use spoke_core::port::{Op, Outcome};
 
 use crate::history::{self, History};
 
-use super::looked::Looked;
+use super::last_read::Looked;
 use super::{Context, Invariant, Seen, bundle_of, owners, written};
 
 #[derive(Debug, Default)]

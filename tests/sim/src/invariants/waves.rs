@@ -5,7 +5,7 @@ use hub_core::state::command::{BundleMoves, Command, Entry};
 use hub_core::state::rollout::{Rollout, Step};
 use hub_core::state::{Bundle, Fleet};
 
-use super::{Context, Invariant, Seen, pace};
+use super::{Context, Invariant, Seen, pacing};
 
 #[derive(Debug, Default)]
 pub struct Waves;
@@ -18,7 +18,7 @@ fn is_left_unasked(bundle: &Bundle, rollout: &Rollout) -> bool {
 }
 
 fn moved(moves: &BundleMoves, entry: &Entry, before: &Fleet, after: &Fleet) -> Result<(), String> {
-    let (name, given) = (&moves.bundle, pace::given(moves, before));
+    let (name, given) = (&moves.bundle, pacing::given(moves, before));
     let Some(bundle) = before.bundles.get(name) else { return Ok(()) };
     let Some(mut rollout) = bundle.rollout.as_deref().cloned() else { return Ok(()) };
     for step in &moves.steps {
@@ -31,7 +31,7 @@ fn moved(moves: &BundleMoves, entry: &Entry, before: &Fleet, after: &Fleet) -> R
         return Ok(());
     }
     // A cluster that moves jointly with another bundle may move before its wave, but not before approval.
-    let together = pace::together(entry, moves);
+    let together = pacing::together(entry, moves);
     for (place, members) in places(before, bundle, &rollout.policy) {
         let given = members & &given;
         if given.is_empty() || rollout.has_passed(&place) {
@@ -43,7 +43,7 @@ fn moved(moves: &BundleMoves, entry: &Entry, before: &Fleet, after: &Fleet) -> R
                 rollout.at
             ));
         }
-        if rollout.waits_for_word(&place) && !given.is_subset(&pace::taken_along(entry, moves, bundle)) {
+        if rollout.waits_for_word(&place) && !given.is_subset(&pacing::taken_along(entry, moves, bundle)) {
             return Err(format!("{name} was assigned to {given:?} of {place:?} without approval"));
         }
     }

@@ -7,9 +7,9 @@ use hub_core::state::Fleet;
 use hub_core::state::command::{BundleMoves, Command, Entry};
 use roaring::RoaringBitmap;
 
-use super::{Context, Invariant, Seen, pace};
+use super::{Context, Invariant, Seen, pacing};
 use crate::world::BEGINNING_UNIX_MILLIS;
-use crate::world::lookout::maintenance;
+use crate::world::rollout_monitor::maintenance;
 
 /// The longest time between planning a move and committing it, when it is queued behind another entry.
 const PLANNED_MILLIS: u64 = 5_000;
@@ -39,12 +39,12 @@ fn with_windows(entry: &Entry, moves: &BundleMoves, before: &Fleet) -> RoaringBi
 fn moved(moves: &BundleMoves, entry: &Entry, before: &Fleet, after: &Fleet, now_millis: u64) -> Result<(), String> {
     let Some(bundle) = before.bundles.get(&moves.bundle) else { return Ok(()) };
     let Some(mut rollout) = bundle.rollout.as_deref().cloned() else { return Ok(()) };
-    pace::take(&mut rollout, moves, after.clock_millis);
+    pacing::take(&mut rollout, moves, after.clock_millis);
     // Leaving clusters and removals that follow a transfer are exempt.
-    let mut given = pace::given(moves, before) - pace::taken_along(entry, moves, bundle);
+    let mut given = pacing::given(moves, before) - pacing::taken_along(entry, moves, bundle);
     // A cluster that moves jointly with another bundle may use that bundle's window.
-    given -= pace::together(entry, moves) & with_windows(entry, moves, before);
-    if given.is_empty() || pace::is_hasty(&rollout) {
+    given -= pacing::together(entry, moves) & with_windows(entry, moves, before);
+    if given.is_empty() || pacing::is_hasty(&rollout) {
         return Ok(());
     }
     let is_open = |windows: &[Window]| {

@@ -35,7 +35,7 @@ impl Repo {
         let grown = self.content.bundles.iter().find(|(name, bundle)| bundle.items.len() > had(name));
         if let Some((name, _)) = grown.filter(|_| rng.chance(if event == Event::ObjectMoved { 300 } else { 50 })) {
             self.defective = Some(name.clone());
-            counts.event(Event::BundleSpoiled);
+            counts.event(Event::RenderBroken);
         }
     }
 
@@ -131,7 +131,7 @@ impl Repo {
     }
 
     fn move_item(&mut self, rng: &mut Rng, is_duplicated: bool) -> Event {
-        let event = if is_duplicated { Event::ObjectDoubled } else { Event::ObjectMoved };
+        let event = if is_duplicated { Event::ObjectDuplicated } else { Event::ObjectMoved };
         let (Some(from), Some(to)) = (self.some_bundle(rng), self.some_bundle(rng)) else {
             return event;
         };

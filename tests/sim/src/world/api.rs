@@ -17,7 +17,7 @@ impl World {
             if boot < site.wiped_at || self.rng.chance(500) {
                 return;
             }
-            self.counts.fault(Fault::RequestOfTheDead);
+            self.counts.fault(Fault::RequestAfterKill);
         }
         self.race(cluster, &op);
         let op = self.disguise_request(cluster, op);
@@ -27,7 +27,7 @@ impl World {
         };
         self.see(&Seen::Happened { cluster, op: &op, outcome: &outcome });
         let outcome = if self.is_rough && self.rng.chance(8) {
-            self.counts.fault(Fault::AnswerLost);
+            self.counts.fault(Fault::ResponseLost);
             Outcome::Failed(failure(Reason::Unreachable))
         } else {
             self.disguise_outcome(cluster, outcome)

@@ -47,7 +47,7 @@ impl World {
         let agreed = &self.hub.agreed;
         let Some(backup) = self.hub.backup.take_if(|backup| is_same_fleet(backup, agreed)) else { return };
         let behind = agreed.revision.saturating_sub(backup.revision);
-        self.counts.fault(Fault::HubOlder);
+        self.counts.fault(Fault::HubRestored);
         self.kill_hub();
         self.tell(|| format!("hub: restored from a backup that is {behind} revisions old"));
         let before = backup.epoch;

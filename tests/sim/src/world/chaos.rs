@@ -134,7 +134,7 @@ impl World {
     }
 
     fn take_server_away(&mut self, cluster: &str) {
-        self.counts.fault(Fault::ServerAway);
+        self.counts.fault(Fault::ApiServerDown);
         if let Some(site) = self.sites.get_mut(cluster) {
             site.state.set_reachable(false);
         }
@@ -216,7 +216,7 @@ impl World {
             && site.state.edit(&identity, "kubectl-edit", change, now).is_ok()
         {
             site.unmarked.insert(identity.clone());
-            self.counts.fault(Fault::MarksRemoved);
+            self.counts.fault(Fault::OwnerLabelsRemoved);
             self.tell(|| format!("{cluster}: owner labels removed from {identity}"));
         }
         self.after_change(cluster);
@@ -284,7 +284,7 @@ impl World {
             && site.state.create(&copy, "kubectl-create", now).is_ok()
         {
             site.copies.insert(Identity { name, ..identity.clone() });
-            self.counts.fault(Fault::MarksCopied);
+            self.counts.fault(Fault::OwnerLabelsCopied);
             self.tell(|| format!("{cluster}: external copy of {identity}"));
         }
         self.after_change(cluster);
@@ -383,7 +383,7 @@ impl World {
         self.tell(|| format!("{cluster}: replaced by a new cluster"));
         if let Some(site) = self.sites.get_mut(cluster) {
             site.life += 1;
-            site.state = super::site::fresh_state(cluster, site.life);
+            site.state = super::spoke_shell::fresh_state(cluster, site.life);
             site.ledger.clear();
             site.copies.clear();
             site.has_leftovers = false;

@@ -10,7 +10,7 @@ use hub_core::state::command::Entry;
 use hub_core::state::{Answer, Fleet, Refused, SessionId};
 use proto_model::Report;
 
-use super::lead::Lead;
+use super::leader::Lead;
 use super::streams::Served;
 use super::{BEGINNING_UNIX_MILLIS, Happening, World};
 use crate::bug::Bug;
@@ -243,7 +243,7 @@ impl World {
         };
         one.is_cut = true;
         let boot = one.boot;
-        self.counts.fault(Fault::ReplicaCutOff);
+        self.counts.fault(Fault::ReplicaPartitioned);
         self.tell(|| format!("hub {replica}: partitioned from the other replicas"));
         self.depose(replica);
         self.resign_without_quorum();
@@ -343,7 +343,7 @@ impl World {
         let applied = self.hub.agreed.apply(&entry);
         if applied.is_ok() {
             let after = self.hub.agreed.clone();
-            self.tell(|| format!("hub: revision {}: {}", after.revision, super::lead::words(&entry)));
+            self.tell(|| format!("hub: revision {}: {}", after.revision, super::leader::words(&entry)));
             self.see(&Seen::Applied { entry: &entry, before: &before, after: &after });
             if after.bundles.values().any(|bundle| !bundle.held.is_empty()) {
                 self.counts.event(Event::Held);

@@ -2,24 +2,24 @@
 //! operators.
 
 mod api;
+mod api_faults;
 mod backup;
-mod calm;
+mod bug_injection;
 mod chaos;
+mod external_edits;
 mod hub;
-mod lead;
-pub(crate) mod lookout;
+mod leader;
+mod lease_handover;
+mod local_commands;
 mod net;
-mod orders;
-mod people;
-mod pods;
-mod sabotage;
-mod site;
-mod steer;
-mod strangers;
+mod operators;
+mod phases;
+mod request_counts;
+mod rollout_actions;
+pub(crate) mod rollout_monitor;
+mod spoke_shell;
 mod streams;
-mod tally;
-mod trouble;
-mod words;
+mod trace_format;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,8 +38,8 @@ use crate::invariants::{self, Context, Invariant, Seen, Violation};
 use crate::queue::Queue;
 use crate::repo::Repo;
 use crate::rng::Rng;
-use crate::story::Story;
-pub(crate) use strangers::BY_HAND;
+use crate::trace::Story;
+pub(crate) use external_edits::BY_HAND;
 
 /// The wall clock time at which every run starts.
 pub(crate) const BEGINNING_UNIX_MILLIS: u64 = 1_700_000_000_000;
@@ -88,11 +88,11 @@ enum Happening {
         replica: usize,
         term: u64,
         command: Box<Command>,
-        asker: Option<lead::Asker>,
+        asker: Option<leader::Asker>,
     },
     /// A stream receives the index of the entry that committed its command, or `None` if the outcome is unknown.
     Told {
-        asker: lead::Asker,
+        asker: leader::Asker,
         done: Option<usize>,
     },
     /// The leader checks for something to propose.
@@ -233,9 +233,9 @@ struct Site {
     ledger: BTreeMap<String, Vec<u8>>,
     /// Whether the ledger rejects new content.
     is_full: bool,
-    spoke: Option<site::Spoke>,
+    spoke: Option<spoke_shell::Spoke>,
     /// A second spoke that runs without the Lease.
-    standby: Option<site::Spoke>,
+    standby: Option<spoke_shell::Spoke>,
     boot: u64,
     /// The first boot whose ledger records still exist. Requests from earlier boots cannot be checked.
     wiped_at: u64,
@@ -271,7 +271,7 @@ pub struct World {
     streams: BTreeMap<u64, net::Stream>,
     next_stream: u64,
     late: BTreeMap<String, net::Late>,
-    people: people::People,
+    people: operators::People,
     histories: BTreeMap<String, History>,
     pub(crate) invariants: Vec<Box<dyn Invariant>>,
     violation: Option<Violation>,
@@ -304,7 +304,7 @@ impl World {
             streams: BTreeMap::new(),
             next_stream: 0,
             late: BTreeMap::new(),
-            people: people::People::default(),
+            people: operators::People::default(),
             histories: BTreeMap::new(),
             invariants: invariants::all(),
             violation: None,

@@ -110,7 +110,7 @@ impl World {
         let from = self.rng.place(to_spoke.len());
         let mut at = self.now + self.rng.between(1, 300);
         for message in to_spoke.into_iter().skip(from) {
-            self.counts.fault(Fault::LateToSpoke);
+            self.counts.fault(Fault::StaleMessage);
             at += self.rng.between(0, 5);
             self.queue.put(at, Happening::SpokeGets { stream, message: Box::new(message) });
         }
@@ -125,7 +125,7 @@ impl World {
         }
         let at = connection.to_hub_at;
         if self.is_rough && matches!(message, ToHub::Report(_)) && self.rng.chance(30) {
-            self.counts.fault(Fault::Doubled);
+            self.counts.fault(Fault::ReportDuplicated);
             self.queue.put(at, Happening::HubGets { stream, message: Box::new(message.clone()) });
         }
         self.queue.put(at, Happening::HubGets { stream, message: Box::new(message) });

@@ -161,7 +161,7 @@ impl World {
 
     /// Closes a stream so that the spoke connects to another replica.
     fn send_away(&mut self, stream: u64, cluster: &str) {
-        self.counts.event(Event::SentElsewhere);
+        self.counts.event(Event::Redirected);
         self.tell(|| format!("hub: redirects {cluster} to another replica"));
         self.hub_closes(stream);
     }

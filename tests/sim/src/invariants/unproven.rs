@@ -7,7 +7,7 @@ use hub_core::state::command::{BundleMoves, Command, Pair};
 use hub_core::state::rollout::{Rollout, State, Step};
 use hub_core::state::{Bundle, Fleet};
 
-use super::{Context, Invariant, Seen, pace};
+use super::{Context, Invariant, Seen, pacing};
 
 /// Tracks the assignments on which a cluster has not yet been healthy.
 #[derive(Debug, Default)]
@@ -41,7 +41,7 @@ impl Tried {
         let Some(bundle) = before.bundles.get(name) else { return Ok(()) };
         let Some(mut rollout) = bundle.rollout.as_deref().cloned() else { return Ok(()) };
         for step in &moves.steps {
-            if matches!(step, Step::Enter(..) | Step::End) && !pace::is_hasty(&rollout) {
+            if matches!(step, Step::Enter(..) | Step::End) && !pacing::is_hasty(&rollout) {
                 self.leaves(name, &rollout, before, bundle)?;
             }
             rollout.take(step, after.clock_millis);
@@ -55,12 +55,12 @@ impl Tried {
             return;
         };
         let Some(mut rollout) = previous.rollout.as_deref().cloned() else { return };
-        pace::take(&mut rollout, moves, after.clock_millis);
+        pacing::take(&mut rollout, moves, after.clock_millis);
         if moves.steps.contains(&Step::End) && !rollout.is_back {
             // Failures that a finished rollout tolerated no longer count.
             self.open.retain(|(name, _), _| *name != moves.bundle);
         }
-        if rollout.state == State::Running && !pace::is_hasty(&rollout) {
+        if rollout.state == State::Running && !pacing::is_hasty(&rollout) {
             let given = moves.clusters.0.iter();
             let given = given.filter_map(|one| Some(((moves.bundle.clone(), one), after.assigned(current, one)?)));
             self.open.extend(given);

@@ -36,7 +36,7 @@ impl World {
     /// Handles the result of a local command.
     pub(super) fn obeyed(&mut self, cluster: &str, result: &Result<Vec<Suspended>, String>) {
         if let Ok(suspended) = result {
-            self.counts.event(Counted::OrderObeyed);
+            self.counts.event(Counted::LocalCommandDone);
             self.see(&Seen::Obeyed { cluster, suspended });
         }
     }

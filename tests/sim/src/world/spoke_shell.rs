@@ -8,8 +8,8 @@ use spoke_core::{Agent, Effect, Event, Now};
 use spoke_memory::{Settings, State};
 
 use super::api::failure;
-use super::sabotage::Disguise;
-use super::{Happening, Site, World, words};
+use super::bug_injection::Disguise;
+use super::{Happening, Site, World, trace_format};
 use crate::counts::{Event as Counted, Fault};
 use crate::history::History;
 use crate::invariants::Seen;
@@ -114,7 +114,7 @@ impl World {
         let now = Now { mono_millis: self.now, unix_millis: self.unix_millis() };
         let Some(event) = self.disguise_event(cluster, event) else { return };
         if self.story_is_told() && !matches!(event, Event::Tick) {
-            let text = words::event(&event);
+            let text = trace_format::event(&event);
             self.tell(|| format!("{cluster}: <- {text}"));
         }
         let site = self.sites.get_mut(cluster).filter(|site| site.boot == boot);
@@ -133,7 +133,7 @@ impl World {
 
     pub(super) fn carry_out(&mut self, cluster: &str, boot: u64, effect: Effect) {
         if self.story_is_told() && !matches!(effect, Effect::Wake { .. }) {
-            let text = words::effect(&effect);
+            let text = trace_format::effect(&effect);
             self.tell(|| format!("{cluster}: -> {text}"));
         }
         let name = cluster.to_owned();

@@ -9,7 +9,7 @@ use hub_core::state::rollout::{Rollout, State};
 use hub_core::state::{Bundle, Fleet};
 use proto_model::Digest;
 
-use super::{Context, Invariant, Seen, pace};
+use super::{Context, Invariant, Seen, pacing};
 
 /// The name of the simulated operator.
 pub(crate) const OPERATOR: &str = "ann";
@@ -40,7 +40,7 @@ fn stepped(name: &str, bundle: &Bundle, entry: &Entry, clock_millis: u64) -> Opt
         if let Command::Move(moves) = command
             && moves.bundle == name
         {
-            pace::take(&mut rollout, moves, clock_millis);
+            pacing::take(&mut rollout, moves, clock_millis);
         }
     }
     Some(rollout)

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use parking_lot::Mutex;
 use hub_raft::{Lane, Leader, Machine, Network, Options, Raft, Stop, Unanswered};
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::stats::Times;
@@ -147,8 +147,7 @@ async fn log_of(replicas: usize, dir: &Path) -> Result<Log> {
         written??;
     }
     let entries_per_sec = (WRITERS * EACH) as f64 / start.elapsed().as_secs_f64();
-    let all: Vec<_> =
-        std::mem::take(&mut *network.0.lock()).into_values().collect();
+    let all: Vec<_> = std::mem::take(&mut *network.0.lock()).into_values().collect();
     for raft in all {
         raft.shutdown().await;
     }

@@ -9,7 +9,7 @@ use proto_model::{Identity, annotations, object};
 use serde_json::Value as Json;
 use spoke_core::port::{Op, Outcome};
 
-use super::looked::Looked;
+use super::last_read::Looked;
 use super::{Context, Invariant, Seen, bundle_of, written};
 use crate::history;
 use crate::world::BY_HAND;

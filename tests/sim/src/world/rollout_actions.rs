@@ -30,7 +30,7 @@ impl World {
             if !self.is_rough && matches!(action, Order::Retry { .. } | Order::Resume) {
                 self.make_way(fleet, bundle);
             }
-            let event = if matches!(action, Order::RollBack { .. }) { Event::RolledBack } else { Event::Steered };
+            let event = if matches!(action, Order::RollBack { .. }) { Event::RolledBack } else { Event::RolloutAction };
             let goal = fleet.subject(bundle, &action);
             self.act(event, Deed::Rollout { bundle: name.clone(), goal, order: action });
         }
@@ -57,7 +57,7 @@ impl World {
         let Command::Move(moves) = command else { return };
         for step in &moves.steps {
             match step {
-                Step::Enter(..) => self.counts.event(Event::WaveBegun),
+                Step::Enter(..) => self.counts.event(Event::WaveStarted),
                 Step::End => self.counts.event(Event::RolledOut),
                 Step::Stop(_) => self.counts.event(Event::RolloutFailed),
                 _ => {}

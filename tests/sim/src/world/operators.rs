@@ -10,7 +10,7 @@ use proto_model::{Digest, Identity, Sync};
 
 use super::{Happening, World};
 use crate::counts::Event;
-use crate::invariants::back::OPERATOR;
+use crate::invariants::no_auto_retry::OPERATOR;
 use crate::invariants::{Seen, owners};
 
 #[derive(Debug, Default)]

@@ -18,7 +18,7 @@ use spoke_core::{Effect, Event};
 
 use super::{Happening, World};
 use crate::bug::Bug;
-use crate::invariants::back::OPERATOR;
+use crate::invariants::no_auto_retry::OPERATOR;
 use crate::invariants::owners;
 
 /// The state of a bug planted in a spoke.

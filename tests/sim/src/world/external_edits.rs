@@ -34,7 +34,7 @@ impl World {
         let Some(site) = self.sites.get_mut(cluster) else { return };
         if site.state.create(&created, "kubectl-create", now).is_ok() {
             site.foreign.insert(identity.clone(), at);
-            self.counts.fault(Fault::ForeignMade);
+            self.counts.fault(Fault::ForeignCreate);
             self.tell(|| format!("{cluster}: external creation of {identity}"));
         }
         self.after_change(cluster);
@@ -52,7 +52,7 @@ impl World {
             && site.state.edit(&identity, "kubectl-edit", change, now).is_ok()
         {
             site.annotated.insert(identity.clone(), at);
-            self.counts.fault(Fault::ForeignTune);
+            self.counts.fault(Fault::ForeignDataEdit);
             self.tell(|| format!("{cluster}: external edit of the data of {identity}"));
         }
         self.after_change(cluster);
@@ -85,7 +85,7 @@ impl World {
         if site.state.edit(identity, "kubectl-annotate", change, now).is_ok() {
             site.annotated.insert(identity.clone(), at);
             if value.is_some() {
-                self.counts.fault(Fault::HandsOff);
+                self.counts.fault(Fault::ReconcileDisabled);
             }
             self.tell(|| format!("{cluster}: reconcile annotation of {identity} set to {value:?}"));
         }

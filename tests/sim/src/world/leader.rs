@@ -12,7 +12,7 @@ use hub_core::state::command::{Act, Command, Entry};
 use hub_core::state::{Answer, Fleet};
 use proto_model::Report;
 
-use super::sabotage::{ask_nobody, forget_takers, forgetful, go_on, move_all, move_suspended, retries, run_ahead};
+use super::bug_injection::{ask_nobody, forget_takers, forgetful, go_on, move_all, move_suspended, retries, run_ahead};
 use super::{Happening, World};
 use crate::bug::Bug;
 use crate::counts::{Event, Fault};
@@ -81,7 +81,7 @@ impl World {
                 path: String::new(),
                 verified: false,
             });
-            lead.push(Command::Token(super::people::token()));
+            lead.push(Command::Token(super::operators::token()));
         }
         self.hear_again(replica);
         self.wake_hub();

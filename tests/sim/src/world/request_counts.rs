@@ -21,11 +21,11 @@ impl World {
                 self.counts.event(if is_declared { Event::Recreated } else { Event::Pruned });
                 match object::annotation(live, annotations::PRUNE) {
                     Some("confirm") if !is_declared => self.counts.event(Event::Confirmed),
-                    Some("first") if !is_declared => self.counts.event(Event::WentFirst),
+                    Some("first") if !is_declared => self.counts.event(Event::PrunedFirst),
                     _ => {}
                 }
                 if *orphan {
-                    self.counts.event(Event::ReplacedAlone);
+                    self.counts.event(Event::RecreatedOrphaning);
                 }
             }
             Op::Patch { patch, .. } => {
@@ -33,7 +33,7 @@ impl World {
                 let is_kept = object::annotation(live, annotations::PRUNE) == Some("keep");
                 self.counts.event(match owner_label {
                     Some(Json::Null) if is_kept => Event::Kept,
-                    Some(Json::Null) => Event::LeftBehind,
+                    Some(Json::Null) => Event::Orphaned,
                     Some(_) => Event::Claimed,
                     None if owners(live).is_empty() => Event::Adopted,
                     None => Event::HandedOver,

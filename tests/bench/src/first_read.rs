@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use tests_tools::process;
 
-use crate::lone::Lone;
+use crate::standalone_hub::Lone;
 use crate::stats::Times;
 use crate::{folder, show};
 
