@@ -59,7 +59,7 @@ pub(crate) async fn run(shape: Shape, kills: usize) -> Result<()> {
         attached(&hub, shape.spokes)?;
         reconnected.push(killed.elapsed());
         hub.begin(leader)?;
-        hub.wait_for("all replicas are reachable", |all| all.iter().all(|one| one["answers"] == true))?;
+        hub.wait_for("all replicas are reachable", |all| all.iter().all(|member| member["answers"] == true))?;
         kept(&hub, number)?;
     }
     let commits = commits.end()?;
@@ -94,8 +94,8 @@ fn attached(hub: &Replicas, spokes: usize) -> Result<()> {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let members = hub.members().unwrap_or_default();
-        let reachable = members.iter().filter(|one| one["answers"] == true);
-        let streams: u64 = reachable.filter_map(|one| one["clusters"].as_u64()).sum();
+        let reachable = members.iter().filter(|member| member["answers"] == true);
+        let streams: u64 = reachable.filter_map(|member| member["clusters"].as_u64()).sum();
         if streams >= spokes as u64 {
             return Ok(());
         }

@@ -43,7 +43,7 @@ pub struct Wanted {
 impl Wanted {
     fn of(bound: &Json, settings: &Settings) -> Self {
         let has_annotation = |name: &str, value: &str| object::annotation(bound, name) == Some(value);
-        let is = |kind: &str| bound.get("kind").is_some_and(|one| one == kind);
+        let is = |kind: &str| bound.get("kind").is_some_and(|actual| actual == kind);
         let allows_replace =
             has_annotation(annotations::REPLACE, "recreate") || has_annotation(annotations::REPLACE, "orphan");
         Self {

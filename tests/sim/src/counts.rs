@@ -238,12 +238,12 @@ impl Counts {
     /// The faults, events and refusals that never occurred.
     #[must_use]
     pub fn missing(&self) -> Vec<String> {
-        let faults = Fault::ALL.iter().filter(|one| !self.faults.contains_key(one));
-        let events = Event::ALL.iter().filter(|one| !self.events.contains_key(one));
-        let refusals = REASONS.iter().filter(|one| !self.refusals.contains_key(one));
-        let faults = faults.map(|one| format!("fault {one:?}"));
-        let events = events.map(|one| format!("event {one:?}"));
-        faults.chain(events).chain(refusals.map(|one| format!("refusal {one:?}"))).collect()
+        let faults = Fault::ALL.iter().filter(|kind| !self.faults.contains_key(kind));
+        let events = Event::ALL.iter().filter(|kind| !self.events.contains_key(kind));
+        let refusals = REASONS.iter().filter(|kind| !self.refusals.contains_key(kind));
+        let faults = faults.map(|kind| format!("fault {kind:?}"));
+        let events = events.map(|kind| format!("event {kind:?}"));
+        faults.chain(events).chain(refusals.map(|kind| format!("refusal {kind:?}"))).collect()
     }
 }
 

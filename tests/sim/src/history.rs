@@ -53,7 +53,7 @@ impl History {
             && let Some(bytes) = bytes
         {
             let ledger = Ledger::decode(bytes).map_err(|error| error.to_string())?;
-            let digests = ledger.entries.iter().map(|(name, one)| (name.clone(), one.digest()));
+            let digests = ledger.entries.iter().map(|(name, entry)| (name.clone(), entry.digest()));
             let root = assign::root(&digests.collect());
             let Ledger { fence, entries, hub_suspensions: suspensions, suspensions: suspensions_here, .. } = ledger;
             self.roots.push(Root { fence, root, entries, suspensions, suspensions_here });
@@ -74,8 +74,8 @@ impl History {
     /// The index of the first root in the unbroken run, ending at `root`, in which the bundle's entry is unchanged.
     #[must_use]
     pub fn since(&self, bundle: &str, root: &Root) -> usize {
-        let is_other = |one: &Root| one.entries.get(bundle) != root.entries.get(bundle);
-        let last = self.roots.iter().rposition(|one| std::ptr::eq(one, root));
+        let is_other = |other: &Root| other.entries.get(bundle) != root.entries.get(bundle);
+        let last = self.roots.iter().rposition(|other| std::ptr::eq(other, root));
         let before = self.roots.iter().take(last.unwrap_or_default()).rposition(is_other);
         before.map_or(0, |at| at + 1)
     }
@@ -90,7 +90,7 @@ impl History {
     pub fn gives(&self, bodies: &Bodies, bundle: &str, identity: &Identity, payload: &str) -> bool {
         self.current().iter().any(|root| {
             expected(bodies, root.entries.get(bundle))
-                .is_some_and(|all| all.get(identity).is_some_and(|one| is_of(&one.text, payload)))
+                .is_some_and(|all| all.get(identity).is_some_and(|object| is_of(&object.text, payload)))
         })
     }
 }

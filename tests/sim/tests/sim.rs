@@ -14,7 +14,7 @@ fn number(name: &str) -> Option<u64> {
 /// Runs a seed again with tracing, and panics with the trace.
 fn fail(seed: u64, bug: Option<Bug>) -> ! {
     let outcome = run(Settings { seed, bug, is_told: true });
-    let violation = outcome.violation.map_or_else(|| "no violation".to_owned(), |one| one.to_string());
+    let violation = outcome.violation.map_or_else(|| "no violation".to_owned(), |violation| violation.to_string());
     panic!(
         "{}\nseed {seed}: {violation}\nreplay it with\n  \
          DROVER_SIM_SEED={seed} cargo test -p tests-sim --test sim replay -- --nocapture\n",

@@ -85,9 +85,9 @@ impl Site {
         let options = vec![Options::bare(CLUSTER), Options::bare("reference")];
         let mut clusters = Cluster::start_all(options)?.into_iter();
         let (cluster, other) = clusters.next().zip(clusters.next()).context("expected two clusters")?;
-        for one in [&cluster, &other] {
-            one.kubectl_text(["create", "-f", "-"], DEFINITION)?;
-            one.kubectl_text(["wait", "--for=condition=Established", "crd", "--all", "--timeout=60s"], "")?;
+        for target in [&cluster, &other] {
+            target.kubectl_text(["create", "-f", "-"], DEFINITION)?;
+            target.kubectl_text(["wait", "--for=condition=Established", "crd", "--all", "--timeout=60s"], "")?;
         }
         other.kubectl_text(["create", "namespace", NAMESPACE], "")?;
         let mut fleet = Fleet::new()?;
@@ -254,7 +254,7 @@ impl Site {
 fn is_applied(status: &Json, commit: &str) -> bool {
     let clusters = status["clusters"].as_array().into_iter().flatten();
     let mut bundles = clusters.filter_map(|cluster| cluster["bundles"].as_array()).flatten().peekable();
-    status["sources"].as_array().is_some_and(|all| all.iter().all(|one| one["commit"] == commit))
+    status["sources"].as_array().is_some_and(|all| all.iter().all(|source| source["commit"] == commit))
         && bundles.peek().is_some()
         && bundles.all(|bundle| bundle["commit"] == commit && bundle["sync"] == "Applied" && bundle["hold"].is_null())
 }

@@ -125,13 +125,13 @@ mod tests {
 
     #[test]
     fn detects_endless_reads_of_one_object() {
-        let one = Identity { kind: GroupKind::of("v1", "ConfigMap"), namespace: "n".into(), name: "a".into() };
+        let identity = Identity { kind: GroupKind::of("v1", "ConfigMap"), namespace: "n".into(), name: "a".into() };
         let mut bounds = Bounds::default();
         for at in 0..10 * READS_MAX {
-            bounds.read("c", &one, at * SPAN_MILLIS / READS_MAX).unwrap();
+            bounds.read("c", &identity, at * SPAN_MILLIS / READS_MAX).unwrap();
         }
         let mut bounds = Bounds::default();
-        let all: Result<(), String> = (0..=READS_MAX).try_for_each(|at| bounds.read("c", &one, at));
+        let all: Result<(), String> = (0..=READS_MAX).try_for_each(|at| bounds.read("c", &identity, at));
         assert!(all.unwrap_err().contains("endless loop"));
     }
 }

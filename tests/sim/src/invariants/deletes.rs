@@ -32,7 +32,7 @@ impl Deletes {
         let labelled_owners = owners(live);
         let in_inventory = |bundle: &&String| {
             let tracked = ledger.inventories.get(*bundle).and_then(|all| all.objects.get(identity));
-            tracked.is_some_and(|one| one.uid.as_deref().is_none_or(|known| known == uid))
+            tracked.is_some_and(|record| record.uid.as_deref().is_none_or(|known| known == uid))
         };
         // An object of a shared kind has owner labels of all current and former owners.
         let holders: Vec<&String> = if identity.kind.is_shared() {
@@ -52,9 +52,9 @@ impl Deletes {
         }
         let is_taken_over = |bundle: &&String| {
             let tracked = ledger.inventories.get(*bundle).and_then(|all| all.objects.get(identity));
-            tracked.is_some_and(|one| one.former.is_some())
+            tracked.is_some_and(|record| record.former.is_some())
         };
-        if !managers(live).any(|one| one.starts_with("drover/")) && !holders.iter().any(is_taken_over) {
+        if !managers(live).any(|manager| manager.starts_with("drover/")) && !holders.iter().any(is_taken_over) {
             return Err("it has an owner label, but no bundle ever applied it".into());
         }
         if let Some(heir) = heir(identity, &holders, ledger, context) {
@@ -88,9 +88,9 @@ impl Deletes {
             Entry::Run(run) => {
                 let wanted = history::expected(context.bodies, Some(entry))
                     .ok_or_else(|| format!("the variables of {bundle} cannot be bound"))?;
-                if let Some(one) = wanted.get(identity) {
+                if let Some(expected) = wanted.get(identity) {
                     // A declared object may be deleted only to recreate it.
-                    return if one.is_made_anew { Ok(()) } else { Err(format!("{bundle} still declares it")) };
+                    return if expected.is_made_anew { Ok(()) } else { Err(format!("{bundle} still declares it")) };
                 }
                 &run.permit
             }

@@ -102,20 +102,23 @@ impl Memory {
         if self.approved.contains(&(name.to_owned(), cluster, goal)) {
             return Ok(());
         }
-        let known =
-            fleet.bundles.iter().map(|(owner, one)| (owner, fleet.pair_of(one.wanted().0.get(&cluster).copied())));
+        let known = fleet
+            .bundles
+            .iter()
+            .map(|(owner, bundle)| (owner, fleet.pair_of(bundle.wanted().0.get(&cluster).copied())));
         let heads = fleet.sources.values().filter_map(|source| self.unrendered.get(&source.head.as_ref()?.commit));
-        let there = |one: &publish::Wanted| Some(one.goal.iter().find(|(_, on)| on.contains(cluster))?.0);
-        let wanted: Vec<_> = known.chain(heads.map(|(owner, one)| (owner, there(one)))).collect();
+        let there = |intended: &publish::Wanted| Some(intended.goal.iter().find(|(_, on)| on.contains(cluster))?.0);
+        let wanted: Vec<_> = known.chain(heads.map(|(owner, intended)| (owner, there(intended)))).collect();
         let taken = self.taken.get(&(name.to_owned(), cluster));
-        for one in change.before.difference(&change.after) {
-            let declares = |pair: Pair| bodies.of_pair(&pair).is_some_and(|all| all.contains_key(one));
+        for identity in change.before.difference(&change.after) {
+            let declares = |pair: Pair| bodies.of_pair(&pair).is_some_and(|all| all.contains_key(identity));
             let by: Vec<&str> =
                 wanted.iter().filter(|(_, pair)| pair.is_some_and(declares)).map(|(by, _)| by.as_str()).collect();
-            let is_own = goes_back(fleet, name) && by.contains(&name) && taken.is_none_or(|taken| !taken.contains(one));
+            let is_own =
+                goes_back(fleet, name) && by.contains(&name) && taken.is_none_or(|taken| !taken.contains(identity));
             if !by.is_empty() && !is_own {
                 return Err(format!(
-                    "{one} of {name} is deleted in cluster {cluster} without approval, although {by:?} declare it"
+                    "{identity} of {name} is deleted in cluster {cluster} without approval, although {by:?} declare it"
                 ));
             }
         }
@@ -125,10 +128,10 @@ impl Memory {
     fn follow_objects(&mut self, change: Change<'_>, bodies: &Bodies) {
         if let Some(taken) = self.taken.get_mut(&(change.bundle.to_owned(), change.cluster)) {
             let named = change.goal.and_then(|pair| bodies.of_pair(&pair));
-            taken.retain(|one| named.as_ref().is_some_and(|named| named.contains_key(one)));
+            taken.retain(|identity| named.as_ref().is_some_and(|named| named.contains_key(identity)));
         }
-        for (new_owner, one) in change.handed {
-            self.taken.entry((new_owner, change.cluster)).or_default().insert(one);
+        for (new_owner, identity) in change.handed {
+            self.taken.entry((new_owner, change.cluster)).or_default().insert(identity);
         }
     }
 
@@ -145,13 +148,15 @@ impl Memory {
             change.bundle,
             change.cluster
         );
-        if let Some(one) = lost.iter().find(|one| change.confirmed.contains(one)) {
-            return Err(format!("{summary}, but {one} requires confirmation"));
+        if let Some(identity) = lost.iter().find(|identity| change.confirmed.contains(identity)) {
+            return Err(format!("{summary}, but {identity} requires confirmation"));
         }
         let hub = Guard::default();
         let own = self.in_force.get(change.bundle).unwrap_or(&hub);
-        if let Some(one) = lost.iter().find(|one| own.protects(&one.kind) || hub.protects(&one.kind)) {
-            return Err(format!("{summary}, including the protected object {one}"));
+        if let Some(identity) =
+            lost.iter().find(|identity| own.protects(&identity.kind) || hub.protects(&identity.kind))
+        {
+            return Err(format!("{summary}, including the protected object {identity}"));
         }
         if change.after.is_empty() {
             return Err(format!("{summary}, leaving the bundle empty"));
@@ -199,9 +204,9 @@ fn goes_over_instead(change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -> Res
         let goal = if is_rollback { &bundle.goal } else { bundle.wanted().0 };
         let wanted = fleet.pair_of(goal.get(&cluster).copied()).and_then(|pair| bodies.of_pair(&pair));
         let mut lost = change.before.difference(&change.after);
-        if let Some(one) = wanted.and_then(|wanted| lost.find(|one| wanted.contains_key(*one))) {
+        if let Some(identity) = wanted.and_then(|wanted| lost.find(|identity| wanted.contains_key(*identity))) {
             return Err(format!(
-                "{one} of {name} is deleted in cluster {cluster}, although Git declares it in {other}"
+                "{identity} of {name} is deleted in cluster {cluster}, although Git declares it in {other}"
             ));
         }
     }
@@ -209,7 +214,7 @@ fn goes_over_instead(change: &Change<'_>, fleet: &Fleet, bodies: &Bodies) -> Res
 }
 
 fn goes_back(fleet: &Fleet, bundle: &str) -> bool {
-    fleet.bundles.get(bundle).and_then(|one| one.rollout.as_ref()).is_some_and(|one| one.is_back)
+    fleet.bundles.get(bundle).and_then(|bundle| bundle.rollout.as_ref()).is_some_and(|rollout| rollout.is_back)
 }
 
 fn lately(list: &[(u64, u64)], hour: u64) -> u64 {
@@ -219,7 +224,7 @@ fn lately(list: &[(u64, u64)], hour: u64) -> u64 {
 
 /// Bundles whose deletions this entry approves.
 fn approved(entry: &Entry) -> impl Iterator<Item = &str> {
-    entry.commands.iter().filter_map(|one| match one {
+    entry.commands.iter().filter_map(|command| match command {
         Command::Operator(Act { deed: Deed::ApproveDeletions { bundle, .. }, .. }) => Some(&**bundle),
         _ => None,
     })
@@ -227,8 +232,8 @@ fn approved(entry: &Entry) -> impl Iterator<Item = &str> {
 
 /// Clusters that report their assignments in this entry. The resulting changes are not decisions of the hub.
 pub(super) fn recounted(entry: &Entry) -> BTreeSet<&str> {
-    let recounts = entry.commands.iter().filter_map(|one| match one {
-        Command::Recount(recounts) => Some(&*recounts.cluster),
+    let recounts = entry.commands.iter().filter_map(|command| match command {
+        Command::Recount(recount) => Some(&*recount.cluster),
         _ => None,
     });
     recounts.collect()
@@ -243,7 +248,7 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
     for (name, bundle) in &before.bundles {
         for cluster in bundle.assigned.keys() {
             // A cluster that leaves the fleet keeps its objects, unless the operator asked to delete them.
-            let leaves = |known: &Cluster| known.leaving.as_ref().is_some_and(|one| !one.deletes_objects);
+            let leaves = |known: &Cluster| known.leaving.as_ref().is_some_and(|leaving| !leaving.deletes_objects);
             if after.by_number(*cluster).is_none_or(|(name, known)| leaves(known) || recounted.contains(name)) {
                 continue;
             }
@@ -255,8 +260,8 @@ fn changes<'a>(before: &'a Fleet, after: &Fleet, recounted: &BTreeSet<&str>, bod
                 let mut handed = Vec::new();
                 for (new_owner, other) in after.bundles.iter().filter(|(other, _)| *other != name) {
                     let there = identities(after.assigned(other, *cluster));
-                    let over = before.intersection(&there).filter(|one| !now.contains(one));
-                    handed.extend(over.map(|one| (new_owner.clone(), one.clone())));
+                    let over = before.intersection(&there).filter(|identity| !now.contains(identity));
+                    handed.extend(over.map(|identity| (new_owner.clone(), identity.clone())));
                     now.extend(before.intersection(&there).cloned());
                 }
                 now.extend(kept);
@@ -273,9 +278,9 @@ fn careful(bodies: &Bodies, pair: Option<Pair>, is_removed: bool) -> (BTreeSet<I
     let is_orphaned = is_removed && settings.is_some_and(|settings| settings.on_removal == OnRemoval::Orphan);
     let Some(all) = pair.and_then(|pair| bodies.of_pair(&pair)) else { return Default::default() };
     let select = |predicate: &dyn Fn(&Wanted) -> bool| {
-        all.iter().filter(|(_, one)| predicate(one)).map(|(identity, _)| identity.clone()).collect()
+        all.iter().filter(|(_, object)| predicate(object)).map(|(identity, _)| identity.clone()).collect()
     };
-    (select(&|one| is_orphaned || one.is_kept), select(&|one| one.is_confirmed))
+    (select(&|object| is_orphaned || object.is_kept), select(&|object| object.is_confirmed))
 }
 
 impl Invariant for GuardHolds {
@@ -286,7 +291,7 @@ impl Invariant for GuardHolds {
     fn see(&mut self, seen: &Seen<'_>, context: &Context<'_>) -> Result<(), String> {
         match seen {
             Seen::Published { commit, guards, unrendered } => {
-                self.now.unrendered.extend(unrendered.map(|one| ((*commit).to_owned(), one.clone())));
+                self.now.unrendered.extend(unrendered.map(|bundle| ((*commit).to_owned(), bundle.clone())));
                 self.now.heads.insert((*commit).to_owned(), (*guards).clone());
                 Ok(())
             }
@@ -308,7 +313,7 @@ impl Invariant for GuardHolds {
                 for (name, bundle) in approved(entry).filter_map(|name| Some((name, before.bundles.get(name)?))) {
                     let held =
                         bundle.held.keys().map(|cluster| (name.to_owned(), *cluster, before.goal(bundle, *cluster)));
-                    self.now.approved.extend(held.filter(|one| self.given.contains(one)));
+                    self.now.approved.extend(held.filter(|approval| self.given.contains(approval)));
                 }
                 self.now.applied(entry, before, after, context.bodies)
             }

@@ -117,21 +117,21 @@ pub fn differences(world: &World, cluster: &str) -> Vec<String> {
     let mut wanted: BTreeSet<(String, Identity)> = BTreeSet::new();
     for (bundle, entry) in &last.entries {
         let Some(all) = crate::history::expected(world.bodies(), Some(entry)) else { continue };
-        for (identity, one) in &*all {
+        for (identity, expected) in &*all {
             wanted.insert((bundle.clone(), identity.clone()));
             match state.object(identity) {
                 // A finished Job may have been removed.
                 None if identity.kind.is("batch", "Job") => {}
                 // Objects without an owner label are not watched, only polled rarely.
-                None if one.is_made_once && world.is_unmarked(cluster, identity) => {}
+                None if expected.is_made_once && world.is_unmarked(cluster, identity) => {}
                 None => out.push(format!("{cluster} lacks {identity} of {bundle}")),
                 // A create-only object may have any content and any creator.
-                Some(_) if one.is_made_once => {}
-                Some(live) if payload(&live) != one.text => {
-                    let (is, text) = (payload(&live), &one.text);
+                Some(_) if expected.is_made_once => {}
+                Some(live) if payload(&live) != expected.text => {
+                    let (is, text) = (payload(&live), &expected.text);
                     out.push(format!("{cluster} has {identity} of {bundle} as {is}, not as {text}"));
                 }
-                Some(live) if one.data.as_ref().is_some_and(|data| live.get("data") != Some(data)) => {
+                Some(live) if expected.data.as_ref().is_some_and(|data| live.get("data") != Some(data)) => {
                     out.push(format!("{cluster} has unexpected data in {identity} of {bundle}"));
                 }
                 Some(live) if !owners(&live).contains(bundle) => {

@@ -54,9 +54,10 @@ impl Back {
         }
         for (name, bundle) in &after.bundles {
             // A replaced cluster has not yet reported on its predecessor's assignments.
-            let clusters = bundle.assigned.keys().copied().filter(|one| !bundle.unseen.contains_key(one));
-            let last =
-                clusters.filter_map(|one| Some(((one, after.assigned(bundle, one)?.variant), bundle.is_settled(one))));
+            let clusters = bundle.assigned.keys().copied().filter(|cluster| !bundle.unseen.contains_key(cluster));
+            let last = clusters.filter_map(|cluster| {
+                Some(((cluster, after.assigned(bundle, cluster)?.variant), bundle.is_settled(cluster)))
+            });
             self.last.entry(name.clone()).or_default().extend(last);
         }
     }
@@ -86,7 +87,7 @@ impl Back {
             for (pair, clusters) in &moves.joins {
                 let mut last = self.last.get(&moves.bundle).into_iter().flatten();
                 let is_healthy = last.any(|((_, variant), is_healthy)| *is_healthy && *variant == pair.variant);
-                if !is_healthy && bad.iter().any(|(_, one)| one.variant == pair.variant) {
+                if !is_healthy && bad.iter().any(|(_, failed)| failed.variant == pair.variant) {
                     return Err(format!(
                         "a failed release of {} was assigned to the new clusters {clusters:?}, but no \
                              cluster has run it successfully",
@@ -98,11 +99,14 @@ impl Back {
                 .clusters
                 .0
                 .iter()
-                .filter_map(|one| Some((one, before.pair_of(previous.goal.get(&one).copied())?)));
-            let again = given.filter(|one| bad.contains(one)).map(|(cluster, _)| cluster).next();
+                .filter_map(|cluster| Some((cluster, before.pair_of(previous.goal.get(&cluster).copied())?)));
+            let again = given.filter(|assignment| bad.contains(assignment)).map(|(cluster, _)| cluster).next();
             if let Some(cluster) = again.filter(|_| previous.rollout.is_some() && previous.pinned.is_none()) {
-                let number =
-                    after.bundles.get(&moves.bundle).and_then(|one| one.rollout.as_ref()).map(|one| one.number);
+                let number = after
+                    .bundles
+                    .get(&moves.bundle)
+                    .and_then(|current| current.rollout.as_ref())
+                    .map(|rollout| rollout.number);
                 return Err(format!(
                     "a failed release of {} was assigned to cluster {cluster} again by rollout {number:?}, \
                          without an operator request",
@@ -127,7 +131,7 @@ impl Invariant for Back {
                 self.note(entry, before, after);
                 meant(entry).for_each(|bundle| drop(self.bad.remove(bundle)));
                 // A bundle without a policy has no rollout that could fail.
-                let has_policy = |name: &String| after.bundles.get(name).is_some_and(|one| one.rollout.is_some());
+                let has_policy = |name: &String| after.bundles.get(name).is_some_and(|bundle| bundle.rollout.is_some());
                 self.bad.retain(|name, _| has_policy(name));
             }
             // The backup may predate the failure.

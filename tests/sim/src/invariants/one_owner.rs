@@ -47,15 +47,15 @@ impl OneOwner {
             return Ok(());
         };
         let (bundle, labelled_owners) = (bundle_of(manager), owners(live));
-        if labelled_owners.iter().any(|one| one == bundle) {
+        if labelled_owners.iter().any(|owner| owner == bundle) {
             return Ok(());
         }
         let ledger = context.ledger(cluster)?;
         if let Some(other) = labelled_owners.first() {
             let tracked = ledger.inventories.get(bundle).and_then(|all| all.objects.get(&identity));
             let uid = live.pointer("/metadata/uid").and_then(|uid| uid.as_str());
-            let is_taken_over = tracked.is_some_and(|one| {
-                one.uid.as_deref() == uid && one.former == Some(Former::Bundle((*other).to_owned()))
+            let is_taken_over = tracked.is_some_and(|record| {
+                record.uid.as_deref() == uid && record.former == Some(Former::Bundle((*other).to_owned()))
             });
             let is_given_up = ledger.current().iter().any(|root| match root.entries.get(other.as_str()) {
                 Some(Entry::Remove(_)) => true,
@@ -74,12 +74,12 @@ impl OneOwner {
         // The bundle may have created the object before its owner labels were removed.
         let uid = live.pointer("/metadata/uid").and_then(Json::as_str).unwrap_or_default();
         let tracked = ledger.inventories.get(bundle).and_then(|all| all.objects.get(&identity));
-        let tracked = tracked.filter(|one| one.uid.as_deref() == Some(uid));
+        let tracked = tracked.filter(|record| record.uid.as_deref() == Some(uid));
         let is_made_by_us = tracked.is_some() && self.applied.contains(uid) || manages(live, manager);
         // Another client may create the object between the read and the apply. Server-side apply has no precondition
         // that prevents this.
         let is_race = self.looked.may_be_unknown(cluster, &identity, foreign_since, context);
-        let is_adopted = tracked.is_some_and(|one| one.former == Some(Former::People));
+        let is_adopted = tracked.is_some_and(|record| record.former == Some(Former::People));
         if is_made_by_us || is_race && !is_adopted {
             return Ok(());
         }
@@ -106,9 +106,9 @@ impl OneOwner {
     /// Checks that every object in an inventory was applied by a bundle, or is being transferred or adopted.
     fn inventoried(&self, cluster: &str, bundle: &str, context: &Context<'_>) -> Result<(), String> {
         let inventory = context.ledger(cluster)?.inventories.get(bundle);
-        for (identity, one) in inventory.into_iter().flat_map(|all| &all.objects) {
-            if let Some(uid) = &one.uid
-                && one.former.is_none()
+        for (identity, record) in inventory.into_iter().flat_map(|all| &all.objects) {
+            if let Some(uid) = &record.uid
+                && record.former.is_none()
                 && !self.applied.contains(uid)
             {
                 return Err(format!(
@@ -146,6 +146,6 @@ impl Invariant for OneOwner {
 
 fn manages(live: &Json, manager: &str) -> bool {
     let entries = live.pointer("/metadata/managedFields").and_then(|all| all.as_array());
-    let is_it = |entry: &Json| entry.get("manager").is_some_and(|one| one == manager);
-    entries.is_some_and(|all| all.iter().any(is_it))
+    let is_manager = |entry: &Json| entry.get("manager").is_some_and(|name| name == manager);
+    entries.is_some_and(|all| all.iter().any(is_manager))
 }

@@ -110,9 +110,14 @@ impl Pace {
 
 /// Clusters in which other bundles move in the same entry because objects are transferred between bundles.
 pub(super) fn together(entry: &Entry, moves: &BundleMoves) -> RoaringBitmap {
-    let all = || entry.commands.iter().filter_map(|one| if let Command::Move(one) = one { Some(one) } else { None });
-    let hands: RoaringBitmap = all().flat_map(|one| &one.hands.0).collect();
-    let others = all().filter(|one| one.bundle != moves.bundle).flat_map(|one| &one.clusters.0);
+    let all = || {
+        entry
+            .commands
+            .iter()
+            .filter_map(|command| if let Command::Move(command) = command { Some(command) } else { None })
+    };
+    let hands: RoaringBitmap = all().flat_map(|other| &other.hands.0).collect();
+    let others = all().filter(|other| other.bundle != moves.bundle).flat_map(|other| &other.clusters.0);
     others.filter(|cluster| hands.contains(*cluster)).collect()
 }
 

@@ -45,8 +45,9 @@ impl OlderHealth {
                 }
                 let since = held.2;
                 let reported = self.said.get(&pairing);
-                let is_reported = reported
-                    .is_some_and(|all| all.iter().any(|(one, generation)| *one == pair && *generation >= since));
+                let is_reported = reported.is_some_and(|all| {
+                    all.iter().any(|(reported_pair, generation)| *reported_pair == pair && *generation >= since)
+                });
                 if !is_reported && !self.settled.contains(&pairing) {
                     return Err(format!(
                         "{bundle} counts as settled in {cluster} on the assignment of generation {since}, \
@@ -69,11 +70,11 @@ impl OlderHealth {
 
 /// The clusters and bundles for which a spoke corrected the hub's record of its assignment.
 fn recounted(entry: &Entry) -> BTreeSet<(&str, &str)> {
-    let recounts = entry.commands.iter().filter_map(|one| match one {
-        Command::Recount(recounts) => Some(recounts),
+    let recounts = entry.commands.iter().filter_map(|command| match command {
+        Command::Recount(recount) => Some(recount),
         _ => None,
     });
-    recounts.flat_map(|recounts| recounts.held.iter().map(|one| (&*recounts.cluster, &*one.bundle))).collect()
+    recounts.flat_map(|recount| recount.held.iter().map(|held| (&*recount.cluster, &*held.bundle))).collect()
 }
 
 impl Invariant for OlderHealth {

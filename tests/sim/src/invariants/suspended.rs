@@ -36,7 +36,7 @@ impl Suspended {
     fn is_suspended(&self, cluster: &str, bundle: &str, context: &Context<'_>) -> bool {
         let Some(ledger) = context.ledgers.get(cluster) else { return false };
         let now = BEGINNING_UNIX_MILLIS + context.now_millis;
-        let is_active = |one: &Suspension| one.until_unix_millis > now;
+        let is_active = |suspension: &Suspension| suspension.until_unix_millis > now;
         let has = |all: &Suspensions| [bundle, CLUSTER].iter().any(|scope| all.get(*scope).is_some_and(is_active));
         let is_sure = self.told.get(cluster).is_none_or(Vec::is_empty);
         let is_at_hub = is_sure && ledger.last().is_some_and(|root| has(&root.suspensions));
@@ -55,7 +55,7 @@ impl Suspended {
         }
         let pending = self.told.entry(cluster.to_owned()).or_default();
         if unexpired.as_ref() != Some(&names)
-            && let Some(at) = pending.iter().position(|one| *one == names)
+            && let Some(at) = pending.iter().position(|update| *update == names)
         {
             pending.drain(..=at);
         }
@@ -66,7 +66,9 @@ impl Suspended {
         let owners = |identity: &Identity| -> Vec<String> {
             let inventories = context.ledgers.get(cluster).map(|ledger| &ledger.inventories);
             let all = inventories.into_iter().flatten();
-            all.filter(|(_, one)| one.objects.contains_key(identity)).map(|(bundle, _)| bundle.clone()).collect()
+            all.filter(|(_, inventory)| inventory.objects.contains_key(identity))
+                .map(|(bundle, _)| bundle.clone())
+                .collect()
         };
         let bundles = match op {
             Op::Apply { manager, dry_run: false, .. } => vec![bundle_of(manager).to_owned()],
@@ -99,7 +101,7 @@ impl Invariant for Suspended {
                 }
             }
             Seen::Told { cluster, message: ToSpoke::Suspensions(all), .. } => {
-                let names: Names = all.iter().map(|(scope, one)| (scope.clone(), one.id)).collect();
+                let names: Names = all.iter().map(|(scope, suspension)| (scope.clone(), suspension.id)).collect();
                 // An earlier update may still be in flight, regardless of what the cluster has stored since.
                 let before = self.last.insert((*cluster).to_owned(), names.clone());
                 if before.as_ref().or_else(|| self.stored.get(*cluster)) != Some(&names) {
@@ -111,11 +113,11 @@ impl Invariant for Suspended {
                 let roots = context.ledgers.get(*cluster).map_or(&[][..], |ledger| &ledger.roots);
                 let (last, before) = (roots.last(), roots.iter().rev().nth(1));
                 let names = |root: &Root, is_active: &dyn Fn(&Suspension) -> bool| -> Names {
-                    let all = root.suspensions.iter().filter(|(_, one)| is_active(one));
-                    all.map(|(name, one)| (name.clone(), one.id)).collect()
+                    let all = root.suspensions.iter().filter(|(_, suspension)| is_active(suspension));
+                    all.map(|(name, suspension)| (name.clone(), suspension.id)).collect()
                 };
                 let current = last.map(|root| names(root, &|_| true)).unwrap_or_default();
-                let unexpired = before.map(|root| names(root, &|one| one.until_unix_millis > now));
+                let unexpired = before.map(|root| names(root, &|suspension| suspension.until_unix_millis > now));
                 self.store(cluster, current, unexpired);
                 if last.is_some_and(|root| root.suspensions_here.is_empty()) {
                     self.resumed.remove(*cluster);
@@ -126,8 +128,8 @@ impl Invariant for Suspended {
             }
             Seen::Obeyed { cluster, suspended } => {
                 let last = context.ledgers.get(*cluster).and_then(|ledger| ledger.last());
-                let scope = |one: &AtCluster| one.bundle.clone().unwrap_or_else(|| CLUSTER.to_owned());
-                let local: Vec<String> = suspended.iter().filter(|one| !one.at_hub).map(scope).collect();
+                let scope = |suspension: &AtCluster| suspension.bundle.clone().unwrap_or_else(|| CLUSTER.to_owned());
+                let local: Vec<String> = suspended.iter().filter(|suspension| !suspension.at_hub).map(scope).collect();
                 let is_stored = |scope: &String| last.is_some_and(|root| root.suspensions_here.contains_key(scope));
                 if let Some(scope) = local.iter().find(|scope| !is_stored(scope)) {
                     return Err(format!("{cluster} confirmed the suspension of {scope}, which is not in its ledger"));

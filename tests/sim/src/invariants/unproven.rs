@@ -62,7 +62,8 @@ impl Tried {
         }
         if rollout.state == State::Running && !pacing::is_hasty(&rollout) {
             let given = moves.clusters.0.iter();
-            let given = given.filter_map(|one| Some(((moves.bundle.clone(), one), after.assigned(current, one)?)));
+            let given =
+                given.filter_map(|cluster| Some(((moves.bundle.clone(), cluster), after.assigned(current, cluster)?)));
             self.open.extend(given);
         }
     }
@@ -77,10 +78,13 @@ impl Invariant for Tried {
         match seen {
             Seen::Applied { entry, before, after } => {
                 let moves = || {
-                    entry.commands.iter().filter_map(|one| if let Command::Move(one) = one { Some(one) } else { None })
+                    entry
+                        .commands
+                        .iter()
+                        .filter_map(|command| if let Command::Move(command) = command { Some(command) } else { None })
                 };
-                moves().try_for_each(|one| self.check(one, before, after))?;
-                moves().for_each(|one| self.note(one, before, after));
+                moves().try_for_each(|bundle_moves| self.check(bundle_moves, before, after))?;
+                moves().for_each(|bundle_moves| self.note(bundle_moves, before, after));
                 self.open.retain(|(name, cluster), pair| {
                     let bundle = after.bundles.get(name).filter(|bundle| bundle.rollout.is_some());
                     bundle.is_some_and(|bundle| {

@@ -107,7 +107,7 @@ impl Repo {
     /// The guard of each bundle at the head, by full name.
     pub(crate) fn guards(&self) -> BTreeMap<String, Guard> {
         let guard = |bundle: &Bundle| Guard::default().tightened(&bundle.guard);
-        self.content.bundles.iter().map(|(name, one)| (full(name), guard(one))).collect()
+        self.content.bundles.iter().map(|(name, bundle)| (full(name), guard(bundle))).collect()
     }
 
     /// Computes the goal of each bundle for these clusters, and stores any new bodies.
@@ -128,13 +128,13 @@ impl Repo {
                 };
                 goal.entry(pair).or_default().insert(member.number);
             }
-            let one = publish::Wanted {
+            let intended = publish::Wanted {
                 policy: bundle.policy.clone(),
                 path: name.clone(),
                 guard: Guard::default().tightened(&bundle.guard),
                 goal: goal.into_iter().collect(),
             };
-            wanted.insert(full(name), one);
+            wanted.insert(full(name), intended);
         }
         let commit = self.commit_id();
         publish::Head {
@@ -181,7 +181,7 @@ impl Repo {
         let names: BTreeSet<String> = self.content.bundles.keys().cloned().collect();
         for (name, bundle) in &mut self.content.bundles {
             // A bundle can only replace bundles that are no longer declared.
-            bundle.replaces.retain(|one| !names.contains(one));
+            bundle.replaces.retain(|replaced| !names.contains(replaced));
             let namespaces: BTreeSet<String> =
                 bundle.items.keys().filter(|key| key.sort == Sort::Namespace).map(|key| key.name.clone()).collect();
             let defines = bundle.items.keys().any(|key| key.sort == Sort::Definition);

@@ -59,7 +59,7 @@ impl World {
         site.state.advance(now);
         let identity = aimed_at(op);
         let live = identity.as_ref().and_then(|identity| site.state.object(identity));
-        let foreign_since = identity.as_ref().and_then(|one| self.meddled_at(cluster, one));
+        let foreign_since = identity.as_ref().and_then(|identity| self.meddled_at(cluster, identity));
         self.see(&Seen::Reached { cluster, op, live: live.as_ref(), foreign_since });
         let Some(site) = self.sites.get_mut(cluster) else {
             return Outcome::Failed(failure(Reason::Unreachable));

@@ -95,7 +95,8 @@ impl World {
 
 fn is_same_fleet(backup: &Fleet, now: &Fleet) -> bool {
     let is_same = |a: &Cluster, b: &Cluster| {
-        let of = |one: &Cluster| (one.number, one.incarnation, one.key, one.revoked, one.quarantine);
+        let of =
+            |cluster: &Cluster| (cluster.number, cluster.incarnation, cluster.key, cluster.revoked, cluster.quarantine);
         of(a) == of(b) && a.leaving.is_none() && b.leaving.is_none()
     };
     let mut clusters = now.clusters.iter();

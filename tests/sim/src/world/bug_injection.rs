@@ -48,7 +48,10 @@ pub(super) fn move_suspended(fleet: &Fleet, entry: &mut Entry) {
         let Some(bundle) = fleet.bundles.get(&moves.bundle).filter(|_| !moves.clusters.0.is_empty()) else { continue };
         let suspended = fleet.clusters.iter().filter(|(name, _)| fleet.suspension(name, &moves.bundle).is_some());
         let numbers = suspended.map(|(_, known)| known.number);
-        moves.clusters.0.extend(numbers.filter(|one| bundle.goal.contains_key(one) && !bundle.has_goal(*one)));
+        moves
+            .clusters
+            .0
+            .extend(numbers.filter(|cluster| bundle.goal.contains_key(cluster) && !bundle.has_goal(*cluster)));
     }
 }
 

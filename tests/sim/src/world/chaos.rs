@@ -126,10 +126,10 @@ impl World {
     fn stall(&mut self, cluster: &str) {
         let until = self.now + self.rng.between(1_000, 10_000);
         if let Some(stream) = self.stream_of(cluster)
-            && let Some(one) = self.streams.get_mut(&stream)
+            && let Some(connection) = self.streams.get_mut(&stream)
         {
             self.counts.fault(Fault::SlowReader);
-            one.stalled_until = until;
+            connection.stalled_until = until;
         }
     }
 

@@ -127,7 +127,7 @@ impl Hub {
 
     /// Replicas whose process is running.
     pub(super) fn running(&self) -> Vec<usize> {
-        self.replicas.iter().filter(|(_, one)| one.node.is_some()).map(|(replica, _)| *replica).collect()
+        self.replicas.iter().filter(|(_, machine)| machine.node.is_some()).map(|(replica, _)| *replica).collect()
     }
 
     /// Running replicas that are not partitioned.
@@ -136,12 +136,12 @@ impl Hub {
     }
 
     pub(super) fn is_cut(&self, replica: usize) -> bool {
-        self.replicas.get(&replica).is_some_and(|one| one.is_cut)
+        self.replicas.get(&replica).is_some_and(|machine| machine.is_cut)
     }
 
     /// How many times a replica's process has been started.
     pub(super) fn boot(&self, replica: usize) -> u64 {
-        self.replicas.get(&replica).map_or(0, |one| one.boot)
+        self.replicas.get(&replica).map_or(0, |machine| machine.boot)
     }
 
     /// The leader, if `replica` can reach it.
@@ -177,7 +177,7 @@ impl Hub {
 impl World {
     /// The wall clock of a replica.
     pub(super) fn hub_unix_millis(&self, replica: usize) -> u64 {
-        let offset = self.hub.replicas.get(&replica).map_or(0, |one| one.clock_off);
+        let offset = self.hub.replicas.get(&replica).map_or(0, |machine| machine.clock_off);
         (BEGINNING_UNIX_MILLIS + self.now).saturating_add_signed(offset)
     }
 
@@ -204,9 +204,9 @@ impl World {
         let agreed = self.hub.agreed.clone();
         self.see(&Seen::Replayed { before: &agreed, after: &fleet });
         self.tell(|| format!("hub {replica}: starts at revision {} after {entries} entries", fleet.revision));
-        if let Some(one) = self.hub.replicas.get_mut(&replica) {
-            one.boot += 1;
-            one.node = Some(Node::new(fleet, entries));
+        if let Some(machine) = self.hub.replicas.get_mut(&replica) {
+            machine.boot += 1;
+            machine.node = Some(Node::new(fleet, entries));
         }
         self.elect();
     }
@@ -221,8 +221,8 @@ impl World {
         self.depose(replica);
         // Fail the commands that other replicas forwarded to it.
         self.leads_no_more(replica);
-        if let Some(one) = self.hub.replicas.get_mut(&replica) {
-            one.node = None;
+        if let Some(machine) = self.hub.replicas.get_mut(&replica) {
+            machine.node = None;
         }
         self.cut_streams_of(replica);
         // The remaining replicas may no longer form a quorum.
@@ -238,11 +238,13 @@ impl World {
 
     /// Temporarily partitions a replica from the others.
     pub(super) fn cut_off(&mut self, replica: usize) {
-        let Some(one) = self.hub.replicas.get_mut(&replica).filter(|one| one.node.is_some() && !one.is_cut) else {
+        let Some(machine) =
+            self.hub.replicas.get_mut(&replica).filter(|machine| machine.node.is_some() && !machine.is_cut)
+        else {
             return;
         };
-        one.is_cut = true;
-        let boot = one.boot;
+        machine.is_cut = true;
+        let boot = machine.boot;
         self.counts.fault(Fault::ReplicaPartitioned);
         self.tell(|| format!("hub {replica}: partitioned from the other replicas"));
         self.depose(replica);
@@ -252,8 +254,8 @@ impl World {
     }
 
     pub(super) fn heals(&mut self, replica: usize) {
-        let Some(one) = self.hub.replicas.get_mut(&replica) else { return };
-        if !std::mem::take(&mut one.is_cut) {
+        let Some(machine) = self.hub.replicas.get_mut(&replica) else { return };
+        if !std::mem::take(&mut machine.is_cut) {
             return;
         }
         self.tell(|| format!("hub {replica}: partition healed"));
@@ -412,8 +414,8 @@ impl World {
         self.counts.fault(Fault::ClockJump);
         let hours = i64::try_from(self.rng.below(30)).unwrap_or_default() - 4;
         let replica = self.rng.place(REPLICAS);
-        if let Some(one) = self.hub.replicas.get_mut(&replica) {
-            one.clock_off += hours * 3_600_000;
+        if let Some(machine) = self.hub.replicas.get_mut(&replica) {
+            machine.clock_off += hours * 3_600_000;
         }
         self.tell(|| format!("hub {replica}: its clock jumps by {hours} h"));
     }

@@ -102,7 +102,8 @@ impl World {
         let Some(node) = self.hub.node_mut(replica) else { return };
         let Some(lead) = node.lead.take() else { return };
         node.unseen.clear();
-        for report in node.reports.iter().flat_map(|(name, all)| all.values().map(move |one| (name.clone(), one))) {
+        for report in node.reports.iter().flat_map(|(name, all)| all.values().map(move |report| (name.clone(), report)))
+        {
             node.unseen.insert((report.0, report.1.bundle.clone()), report.1.clone());
         }
         lead.answers.into_iter().flatten().for_each(|requester| self.answer(replica, requester, None));
@@ -166,7 +167,7 @@ impl World {
             return self.see(&Seen::Idle { everything: &everything, unexplained: &unexplained });
         };
         if let Some(complaint) = next.complaints.first() {
-            return self.broken("planner", format!("it made a bad move: {complaint}"));
+            return self.broken("planner", format!("the planner made an invalid move: {complaint}"));
         }
         if next.entry.commands.is_empty() {
             return;
@@ -196,9 +197,9 @@ impl World {
         self.catch_up(replica);
         let Some(node) = self.hub.node_mut(replica) else { return };
         let (index, Some(lead)) = (node.applied, &mut node.lead) else { return };
-        let ended = entry.commands.iter().filter(|one| is_of_publish(one)).count();
+        let ended = entry.commands.iter().filter(|command| is_of_publish(command)).count();
         lead.publishing = lead.publishing.saturating_sub(ended);
-        let requested = entry.commands.iter().filter(|one| !one.is_the_leaders()).count();
+        let requested = entry.commands.iter().filter(|command| !command.is_the_leaders()).count();
         let requesters: Vec<Asker> = lead.answers.drain(..requested.min(lead.answers.len())).flatten().collect();
         let entry_index = applied.is_ok().then_some(index);
         match applied {
@@ -321,7 +322,7 @@ impl World {
             return;
         }
         node.relays = true;
-        let all = node.unseen.iter().map(|((cluster, _), one)| (cluster.clone(), session(cluster), one.clone()));
+        let all = node.unseen.iter().map(|((cluster, _), report)| (cluster.clone(), session(cluster), report.clone()));
         let reports = all.collect();
         self.soon(1_000, 5_000, Happening::Relays { replica, boot });
         if leader.is_some() {

@@ -144,7 +144,7 @@ impl World {
         };
         let left: Vec<String> = site.state.identities().filter(is_labelled).map(ToString::to_string).collect();
         if !left.is_empty() {
-            self.broken("liveness", format!("{cluster} has left the fleet, and marks are on {left:?}"));
+            self.broken("liveness", format!("{cluster} has left the fleet, but {left:?} still have owner labels"));
         }
     }
 
@@ -154,7 +154,8 @@ impl World {
         for name in self.clusters() {
             let Some(site) = self.sites.get(&name) else { continue };
             // Skip clusters that have no problem or have not changed since the last cleanup.
-            let has_problem = self.reports(&name).is_some_and(|all| all.values().any(|one| one.sync != Sync::Applied));
+            let has_problem =
+                self.reports(&name).is_some_and(|all| all.values().any(|report| report.sync != Sync::Applied));
             let version = (site.state.revision(), self.histories.get(&name).map_or(0, |all| all.roots.len()));
             if !site.has_leftovers && !has_problem || site.clear_at == Some(version) {
                 continue;

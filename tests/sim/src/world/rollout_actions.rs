@@ -43,7 +43,8 @@ impl World {
             let named = fleet.pair_of(Some(*pair)).and_then(|pair| self.bodies.of_pair(&pair));
             let (Some((name, _)), Some(named)) = (fleet.by_number(*cluster), named) else { continue };
             let Some(site) = self.sites.get_mut(name) else { continue };
-            let foreign = named.keys().filter(|one| site.state.object(one).is_some() && !site.state.is_owned(one));
+            let foreign =
+                named.keys().filter(|identity| site.state.object(identity).is_some() && !site.state.is_owned(identity));
             for identity in foreign.cloned().collect::<Vec<_>>() {
                 site.state.remove(&identity, now);
                 site.unmarked.insert(identity);
@@ -86,7 +87,7 @@ impl World {
             (State::Failed(_), 50..=54) => Some(Order::Abort),
             (State::Aborted(_), 0..=19) => Some(Order::Retry { cluster: None }),
             (_, 95..=97) => {
-                let kept: Vec<_> = bundle.releases.iter().filter(|one| !one.variants.is_empty()).collect();
+                let kept: Vec<_> = bundle.releases.iter().filter(|release| !release.variants.is_empty()).collect();
                 let to = self.rng.pick(&kept)?.release;
                 let fits = planner::can_go_back(fleet, &self.bodies.shelf, bundle, &to);
                 fits.is_ok().then_some(Order::RollBack { to })

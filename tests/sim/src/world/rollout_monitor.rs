@@ -26,8 +26,8 @@ pub(crate) fn maintenance(fleet: &Fleet) -> Maintenance {
 impl World {
     /// Clusters connected to a replica that the leader can reach.
     fn heard_by(&self, leader: usize) -> BTreeSet<String> {
-        let reachable = self.hub.running().into_iter().filter(|one| self.hub.leader_of(*one) == Some(leader));
-        let streams = reachable.filter_map(|one| self.hub.node(one)).flat_map(|node| node.streams.values());
+        let reachable = self.hub.running().into_iter().filter(|number| self.hub.leader_of(*number) == Some(leader));
+        let streams = reachable.filter_map(|number| self.hub.node(number)).flat_map(|node| node.streams.values());
         streams.map(|served| served.cluster.clone()).collect()
     }
 
@@ -37,7 +37,8 @@ impl World {
         // Windows are open every second minute, so this inverts them.
         let minute = if self.bug == Some(Bug::WindowsTurned) { minute + 1 } else { minute };
         let connected = self.heard_by(replica);
-        let running = self.hub.running().into_iter().filter(|one| self.hub.leader_of(*one) == Some(replica)).count();
+        let running =
+            self.hub.running().into_iter().filter(|number| self.hub.leader_of(*number) == Some(replica)).count();
         let Some(node) = self.hub.node_mut(replica) else { return };
         let (fleet, Some(lead)) = (&node.fleet, &mut node.lead) else { return };
         let contacts = fleet.clusters.iter().map(|(name, known)| {
@@ -66,9 +67,9 @@ impl World {
     pub fn holds(&self, bundle: &str) -> Vec<String> {
         let Some(inputs) = self.hub.leader().and_then(|leader| self.desk(leader)) else { return Vec::new() };
         let clusters = status::clusters(inputs.fleet, &inputs, &[], &[]);
-        let off = clusters.iter().flat_map(|cluster| cluster.bundles.iter().map(move |one| (&cluster.cluster, one)));
-        let off = off.filter(|(_, one)| one.bundle == bundle && !one.is_at_goal);
-        off.map(|(cluster, one)| format!("{cluster}: {:?}", one.hold)).collect()
+        let off = clusters.iter().flat_map(|cluster| cluster.bundles.iter().map(move |view| (&cluster.cluster, view)));
+        let off = off.filter(|(_, view)| view.bundle == bundle && !view.is_at_goal);
+        off.map(|(cluster, view)| format!("{cluster}: {:?}", view.hold)).collect()
     }
 
     /// The wave of a bundle that the status suggests approving early, because another bundle is waiting for it.
@@ -90,7 +91,7 @@ impl World {
     fn advice(&self, prefix: &str) -> Option<String> {
         let inputs = self.hub.leader().and_then(|leader| self.desk(leader))?;
         let clusters = status::clusters(inputs.fleet, &inputs, &[], &[]);
-        let holds = clusters.iter().flat_map(|one| &one.bundles).filter_map(|one| one.hold.as_ref());
+        let holds = clusters.iter().flat_map(|view| &view.bundles).filter_map(|view| view.hold.as_ref());
         holds.filter(|hold| hold.bundle.is_some()).find_map(|hold| Some(hold.message.split_once(prefix)?.1.to_owned()))
     }
 
@@ -100,15 +101,16 @@ impl World {
         let mut found = Vec::new();
         for cluster in status::clusters(inputs.fleet, &inputs, &[], &[]) {
             // The hub has nothing left to do for a bundle that is being removed.
-            let is_removing = |one: &&BundleView| one.variant.is_none() && one.goal_variant.is_none();
-            let off = cluster.bundles.iter().filter(|one| !one.is_at_goal && !is_removing(one));
-            let waits = off.filter(|one| one.hold.is_none());
+            let is_removing = |view: &&BundleView| view.variant.is_none() && view.goal_variant.is_none();
+            let off = cluster.bundles.iter().filter(|view| !view.is_at_goal && !is_removing(view));
+            let waits = off.filter(|view| view.hold.is_none());
             found.extend(waits.map(|bundle| {
                 let known = inputs.fleet.bundles.get(&bundle.bundle);
-                let rollout = known.and_then(|one| one.rollout.as_ref());
-                let rollout = rollout.map(|one| (&one.state, &one.at, &one.late, &one.aside));
-                let number = inputs.fleet.clusters.get(&cluster.cluster).map_or(0, |one| one.number);
-                let loss = known.and_then(|one| guard::loss(inputs.fleet, (&bundle.bundle, one), number, &inputs));
+                let rollout = known.and_then(|stored| stored.rollout.as_ref());
+                let rollout = rollout.map(|rollout| (&rollout.state, &rollout.at, &rollout.late, &rollout.aside));
+                let number = inputs.fleet.clusters.get(&cluster.cluster).map_or(0, |record| record.number);
+                let loss =
+                    known.and_then(|stored| guard::loss(inputs.fleet, (&bundle.bundle, stored), number, &inputs));
                 format!("{} in {}, rollout {rollout:?}, deletions {loss:?}", bundle.bundle, cluster.cluster)
             }));
         }

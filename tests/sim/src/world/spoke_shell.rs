@@ -171,7 +171,7 @@ impl World {
             Effect::Obeyed { result, .. } => self.obeyed(cluster, &result),
             Effect::Publish { .. } => self.step(cluster, boot, Event::Published(Ok(()))),
             Effect::Halt { why } => {
-                self.broken("liveness", format!("{cluster} halts for good: {why}"));
+                self.broken("liveness", format!("{cluster} halted permanently: {why}"));
             }
             Effect::EndSession { why } => {
                 self.see(&Seen::Logged { cluster, words: &why });

@@ -169,7 +169,8 @@ impl World {
     /// Redirects all spokes of a replica.
     pub(super) fn send_elsewhere(&mut self, replica: usize) {
         let Some(node) = self.hub.node(replica) else { return };
-        let streams: Vec<(u64, String)> = node.streams.iter().map(|(id, one)| (*id, one.cluster.clone())).collect();
+        let streams: Vec<(u64, String)> =
+            node.streams.iter().map(|(id, served)| (*id, served.cluster.clone())).collect();
         streams.into_iter().for_each(|(stream, cluster)| self.send_away(stream, &cluster));
     }
 
@@ -373,7 +374,7 @@ impl World {
         let name = self.hub.agreed.names.get(&number);
         let report = name.and_then(|name| self.reports(name)?.get(bundle));
         let Some(report) = report else { return vec!["no report".into()] };
-        let problems = report.problems.iter().map(|one| format!("{:?} {}", one.object, one.message));
+        let problems = report.problems.iter().map(|problem| format!("{:?} {}", problem.object, problem.message));
         let head = format!("generation {} {} {}", report.generation, report.sync, report.health);
         std::iter::once(head).chain(problems).collect()
     }

@@ -82,7 +82,7 @@ fn op(op: &Op) -> String {
     match op {
         Op::Apply { manifest, manager, dry_run } => {
             let identity = proto_model::object::identity(manifest);
-            let identity = identity.map(|one| one.to_string()).unwrap_or_default();
+            let identity = identity.map(|identity| identity.to_string()).unwrap_or_default();
             let dry = if *dry_run { " (dry)" } else { "" };
             format!("Apply {identity} as {} by {manager}{dry}", crate::bodies::payload(manifest))
         }
