@@ -90,8 +90,8 @@ fn drive(world: &mut World) {
     world.lose_hub();
     world.meddle_everywhere();
     world.run_until(world.now_millis() + ALONE_MILLIS);
-    if let Err(what) = hub_loss::check(world, &ledgers) {
-        world.report("hub_loss", what);
+    if let Err(message) = hub_loss::check(world, &ledgers) {
+        world.report("hub_loss", message);
     }
 }
 

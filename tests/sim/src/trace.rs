@@ -15,10 +15,10 @@ pub(crate) struct Story {
 }
 
 impl Story {
-    pub(crate) fn new(is_told: bool) -> Self {
+    pub(crate) fn new(is_enabled: bool) -> Self {
         let configured = std::env::var("DROVER_SIM_LINES").ok();
-        let kept = configured.and_then(|configured| configured.parse().ok()).unwrap_or(KEPT);
-        Self { is_told, kept, lines: VecDeque::new() }
+        let max_lines = configured.and_then(|configured| configured.parse().ok()).unwrap_or(KEPT);
+        Self { is_told: is_enabled, kept: max_lines, lines: VecDeque::new() }
     }
 
     pub(crate) fn tell(&mut self, now_millis: u64, line: impl FnOnce() -> String) {

@@ -90,7 +90,7 @@ impl Requests {
         for entry in &self.0 {
             *counts.entry(what(entry)).or_default() += 1;
         }
-        let all: Vec<String> = counts.into_iter().map(|(what, count)| format!("{count} {what}")).collect();
+        let all: Vec<String> = counts.into_iter().map(|(label, count)| format!("{count} {label}")).collect();
         if all.is_empty() { "none".to_owned() } else { all.join(", ") }
     }
 }

@@ -44,7 +44,7 @@ impl Bounds {
     }
 
     fn said(cluster: &str, message: &ToHub) -> Result<(), String> {
-        let (what, size, max) = match message {
+        let (item, size, max) = match message {
             ToHub::Report(report) => {
                 let longest = report.problems.iter().map(|problem| problem.message.len()).max();
                 if longest.unwrap_or_default() > limits::PROBLEM_BYTES_MAX {
@@ -59,7 +59,7 @@ impl Bounds {
             ToHub::Nack { message, .. } => ("bytes of a nack", message.len(), limits::PROBLEM_BYTES_MAX),
             _ => return Ok(()),
         };
-        if size > max { Err(format!("{cluster} sent {size} {what}; the limit is {max}")) } else { Ok(()) }
+        if size > max { Err(format!("{cluster} sent {size} {item}; the limit is {max}")) } else { Ok(()) }
     }
 }
 

@@ -57,8 +57,8 @@ impl Deletes {
         if !managers(live).any(|manager| manager.starts_with("drover/")) && !holders.iter().any(is_taken_over) {
             return Err("it has an owner label, but no bundle ever applied it".into());
         }
-        if let Some(heir) = heir(identity, &holders, ledger, context) {
-            return Err(format!("it should be transferred to {heir}, which declares it"));
+        if let Some(new_owner) = heir(identity, &holders, ledger, context) {
+            return Err(format!("it should be transferred to {new_owner}, which declares it"));
         }
         let mut reasons = Vec::new();
         for bundle in holders {
@@ -105,9 +105,9 @@ impl Deletes {
         }
         let since = context.ledger(cluster)?.since(bundle, root);
         let key = (cluster.to_owned(), bundle.to_owned(), since);
-        let gone = self.gone.entry(key).or_default();
-        gone.insert(uid.to_owned());
-        if gone.len() as u64 > permit.deletions {
+        let deleted = self.gone.entry(key).or_default();
+        deleted.insert(uid.to_owned());
+        if deleted.len() as u64 > permit.deletions {
             return Err(format!("the permit of {bundle} allows only {} deletions", permit.deletions));
         }
         Ok(())

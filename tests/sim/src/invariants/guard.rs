@@ -163,17 +163,17 @@ impl Memory {
         }
         let total = change.before.len() as u64;
         let allowed = own.deletions_allowed(total).min(hub.deletions_allowed(total));
-        let gone = self.gone.entry((change.bundle.to_owned(), change.cluster)).or_default();
-        gone.push((hour, lost.len() as u64));
-        let lately = lately(gone, hour);
-        if lately > allowed {
-            return Err(format!("{summary}: {lately} deletions within a day, but the guard allows {allowed}"));
+        let deleted = self.gone.entry((change.bundle.to_owned(), change.cluster)).or_default();
+        deleted.push((hour, lost.len() as u64));
+        let recent = lately(deleted, hour);
+        if recent > allowed {
+            return Err(format!("{summary}: {recent} deletions within a day, but the guard allows {allowed}"));
         }
         Ok(true)
     }
 
     fn judge_all(&self, before: &Fleet, hour: u64, bodies: &Bodies) -> Result<(), String> {
-        let gone: u64 = self.gone.values().map(|list| lately(list, hour)).sum();
+        let deleted: u64 = self.gone.values().map(|list| lately(list, hour)).sum();
         let mut total = 0;
         let mut clusters = BTreeSet::new();
         for bundle in before.bundles.values() {
@@ -186,9 +186,9 @@ impl Memory {
         }
         let floor = limits::GUARD_FLOOR_OBJECTS * clusters.len() as u64;
         let allowed = Guard::default().deletions_allowed(total).max(floor);
-        if gone > allowed.max(limits::GUARD_FLOOR_OBJECTS * before.clusters.len() as u64) {
+        if deleted > allowed.max(limits::GUARD_FLOOR_OBJECTS * before.clusters.len() as u64) {
             return Err(format!(
-                "{gone} objects were deleted across the fleet within a day, but the guard allows {allowed}"
+                "{deleted} objects were deleted across the fleet within a day, but the guard allows {allowed}"
             ));
         }
         Ok(())

@@ -22,25 +22,25 @@ impl Invariant for Rest {
     }
 
     fn see(&mut self, seen: &Seen<'_>, _: &Context<'_>) -> Result<(), String> {
-        let broken = |what: String| Err(format!("after the fleet had settled, {what}"));
+        let violation = |write: String| Err(format!("after the fleet had settled, {write}"));
         match seen {
             Seen::Rest => self.is_rest = true,
             Seen::RestOver => self.is_rest = false,
             _ if !self.is_rest => {}
             Seen::Applied { entry, .. } => {
-                return broken(format!("the log received an entry: {:?}", entry.commands));
+                return violation(format!("the log received an entry: {:?}", entry.commands));
             }
             Seen::Issued {
                 cluster,
                 op: op @ (Op::Apply { .. } | Op::Delete { .. } | Op::Patch { .. } | Op::EnsureNamespace(_)),
             } => {
-                return broken(format!("{cluster} sent {op:?}"));
+                return violation(format!("{cluster} sent {op:?}"));
             }
             Seen::Durable { cluster, key, .. } => {
-                return broken(format!("{cluster} wrote {key} to its ledger"));
+                return violation(format!("{cluster} wrote {key} to its ledger"));
             }
             Seen::Said { cluster, message: ToHub::Report(report) } => {
-                return broken(format!("{cluster} reported {report:?}"));
+                return violation(format!("{cluster} reported {report:?}"));
             }
             _ => {}
         }

@@ -23,16 +23,16 @@ impl Invariant for NoContent {
                 report.problems.iter().try_for_each(|problem| check(&problem.message))
             }
             Seen::Said { message: ToHub::Nack { message, .. }, .. } => check(message),
-            Seen::Logged { words, .. } => check(words),
+            Seen::Logged { words: text, .. } => check(text),
             _ => Ok(()),
         }
     }
 }
 
-fn check(words: &str) -> Result<(), String> {
+fn check(text: &str) -> Result<(), String> {
     let markers = [SECRET_MARKER, CONTENT_MARKER, ENCODED_MARKER];
-    match markers.iter().find(|marker| words.contains(*marker)) {
-        Some(_) => Err(format!("object content leaked in {words:?}")),
+    match markers.iter().find(|marker| text.contains(*marker)) {
+        Some(_) => Err(format!("object content leaked in {text:?}")),
         None => Ok(()),
     }
 }

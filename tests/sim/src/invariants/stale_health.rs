@@ -24,9 +24,9 @@ pub struct OlderHealth {
 }
 
 impl OlderHealth {
-    /// `recounted` lists the clusters and bundles whose assignments came from the spoke, so its earlier reports count.
+    /// `recounts` lists the clusters and bundles whose assignments came from the spoke, so its earlier reports count.
     fn fleet(&mut self, fleet: &Fleet, recounts: &BTreeSet<(&str, &str)>) -> Result<(), String> {
-        let is_older = std::mem::take(&mut self.is_older);
+        let is_restored = std::mem::take(&mut self.is_older);
         let mut settled = BTreeSet::new();
         for (bundle, known) in &fleet.bundles {
             for number in known.assigned.keys() {
@@ -34,7 +34,7 @@ impl OlderHealth {
                 let Some(pair) = fleet.assigned(known, *number) else { continue };
                 let pairing = (cluster.to_owned(), bundle.clone());
                 let is_recounted = recounts.contains(&(cluster, bundle));
-                let is_known = is_older || is_recounted;
+                let is_known = is_restored || is_recounted;
                 let fresh = (pair, state.incarnation, if is_known { 0 } else { state.generation });
                 let held = self.assigned.entry(pairing.clone()).or_insert(fresh);
                 if is_recounted || (held.0, held.1) != (pair, state.incarnation) {

@@ -191,7 +191,7 @@ fn add_item(counter: &mut u64, bundle: &mut Bundle, rng: &mut Rng) {
         return;
     }
     *counter += 1;
-    let sort = match rng.below(100) {
+    let kind = match rng.below(100) {
         0..=39 => Sort::ConfigMap,
         40..=54 => Sort::Secret,
         55..=69 => Sort::Deployment,
@@ -202,7 +202,7 @@ fn add_item(counter: &mut u64, bundle: &mut Bundle, rng: &mut Rng) {
         94..=95 => Sort::Definition,
         _ => Sort::Widget,
     };
-    let name = match sort {
+    let name = match kind {
         Sort::Namespace => format!("team-{}", rng.below(3)),
         Sort::Definition => "widgets.sim.test".to_owned(),
         _ => format!("o{counter}"),
@@ -214,11 +214,11 @@ fn add_item(counter: &mut u64, bundle: &mut Bundle, rng: &mut Rng) {
         .map(|key| key.name.clone())
         .chain(["shop".to_owned(), "shop".to_owned(), "default".to_owned()])
         .collect();
-    let namespace = match sort {
-        _ if sort.is_cluster_wide() => String::new(),
+    let namespace = match kind {
+        _ if kind.is_cluster_wide() => String::new(),
         _ => rng.pick(&namespaces).cloned().unwrap_or_default(),
     };
-    if sort == Sort::Widget {
+    if kind == Sort::Widget {
         let definition = Key {
             sort: Sort::Definition,
             namespace: String::new(),
@@ -227,36 +227,36 @@ fn add_item(counter: &mut u64, bundle: &mut Bundle, rng: &mut Rng) {
         };
         bundle.items.entry(definition).or_default();
     }
-    let key = Key { sort, namespace, name, is_sharded: !sort.is_shared() && rng.chance(150) };
+    let key = Key { sort: kind, namespace, name, is_sharded: !kind.is_shared() && rng.chance(150) };
     let item = Item {
         revision: *counter,
-        binds: !sort.is_shared() && rng.chance(300),
-        order: if !sort.is_shared() && rng.chance(150) { 1 } else { 0 },
-        wishes: wishes(sort, rng),
+        binds: !kind.is_shared() && rng.chance(300),
+        order: if !kind.is_shared() && rng.chance(150) { 1 } else { 0 },
+        wishes: wishes(kind, rng),
         form: 0,
     };
     bundle.items.insert(key, item);
 }
 
 /// Random apply and prune options. Most objects get the defaults.
-fn wishes(sort: Sort, rng: &mut Rng) -> Wishes {
-    let mut wishes = Wishes::default();
-    match (sort, rng.below(100)) {
+fn wishes(kind: Sort, rng: &mut Rng) -> Wishes {
+    let mut policy = Wishes::default();
+    match (kind, rng.below(100)) {
         (Sort::Namespace | Sort::Definition | Sort::Widget, _) => {}
         // An object that may be recreated must be deletable, so it gets no prune option.
-        (Sort::Deployment, 0..=9) => wishes.replace = Some(Replace::Recreate),
-        (Sort::Deployment, 10..=29) => wishes.replace = Some(Replace::Orphan),
-        (_, 0..=29) if sort == Sort::Job => {}
-        (_, 0..=6) => wishes.prune = Prune::Keep,
-        (_, 7..=12) => wishes.prune = Prune::Confirm,
-        (_, 13..=19) => wishes.prune = Prune::First,
-        (_, 20..=25) => wishes.create_only = true,
+        (Sort::Deployment, 0..=9) => policy.replace = Some(Replace::Recreate),
+        (Sort::Deployment, 10..=29) => policy.replace = Some(Replace::Orphan),
+        (_, 0..=29) if kind == Sort::Job => {}
+        (_, 0..=6) => policy.prune = Prune::Keep,
+        (_, 7..=12) => policy.prune = Prune::Confirm,
+        (_, 13..=19) => policy.prune = Prune::First,
+        (_, 20..=25) => policy.create_only = true,
         _ => {}
     }
-    if sort == Sort::Job && rng.chance(100) {
-        wishes.prune = Prune::First;
+    if kind == Sort::Job && rng.chance(100) {
+        policy.prune = Prune::First;
     }
-    wishes
+    policy
 }
 
 fn change_item(counter: &mut u64, bundle: &mut Bundle, rng: &mut Rng) {

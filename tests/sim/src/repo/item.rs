@@ -116,9 +116,9 @@ impl Item {
     }
 }
 
-fn body(sort: Sort, name: &str, revision: &str) -> Json {
+fn body(kind: Sort, name: &str, revision: &str) -> Json {
     let pod = json!({"containers": [{"name": "main", "image": format!("registry.example/app:{revision}")}]});
-    match sort {
+    match kind {
         Sort::ConfigMap => json!({
             "apiVersion": "v1", "kind": "ConfigMap",
             "data": {"text": format!("{CONTENT_MARKER}-{revision}")},

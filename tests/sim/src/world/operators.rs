@@ -315,8 +315,8 @@ impl World {
         if let Some((_, before)) = self.people.answered.get(request)
             && *before != message
         {
-            let what = format!("the answer to {request} changed from {before:?} to {message:?}");
-            return self.broken("replay", what);
+            let violation = format!("the answer to {request} changed from {before:?} to {message:?}");
+            return self.broken("replay", violation);
         }
         if let Some(act) = self.people.waiting.remove(request) {
             self.people.answered.insert(request.to_owned(), (act, message));
