@@ -1,4 +1,4 @@
-//! Once more clusters of a wave failed than its budget allows, nobody else is given what they failed on.
+//! Checks that a rollout assigns its release to no more clusters once a wave has exceeded its failure budget.
 
 use hub_core::planner::places;
 use hub_core::source::catalog::spec::OnFailure;
@@ -6,9 +6,8 @@ use hub_core::state::Fleet;
 use hub_core::state::command::{BundleMoves, Command};
 use hub_core::state::rollout::State;
 
-use super::{Context, Invariant, Seen, pace};
+use super::{Context, Invariant, Seen, pacing};
 
-/// Looks at every move.
 #[derive(Debug, Default)]
 pub struct Budget;
 
@@ -16,16 +15,18 @@ fn moved(moves: &BundleMoves, before: &Fleet, after: &Fleet) -> Result<(), Strin
     let name = &moves.bundle;
     let Some(bundle) = before.bundles.get(name).filter(|_| !moves.clusters.is_empty()) else { return Ok(()) };
     let Some(mut rollout) = bundle.rollout.as_deref().cloned() else { return Ok(()) };
-    pace::take(&mut rollout, moves, after.clock_millis);
+    pacing::take(&mut rollout, moves, after.clock_millis);
     let failed = (&rollout.failed.0 - &rollout.forgiven.0) - &rollout.skipped.0;
-    let is_strict = rollout.policy.on_failure != OnFailure::Continue && !pace::is_hasty(&rollout);
+    let is_strict = rollout.policy.on_failure != OnFailure::Continue && !pacing::is_hasty(&rollout);
     if !is_strict || rollout.state != State::Running || failed.is_empty() {
         return Ok(());
     }
     for (place, members) in places(before, bundle, &rollout.policy) {
         let (spent, budget) = (members.intersection_len(&failed), rollout.policy.failure_budget.of(members.len()));
         if spent > budget {
-            return Err(format!("{spent} clusters of {place:?} failed on {name}, {budget} may, and it goes on"));
+            return Err(format!(
+                "the rollout of {name} continued after {spent} clusters of {place:?} failed; the budget is {budget}"
+            ));
         }
     }
     Ok(())

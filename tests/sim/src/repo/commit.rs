@@ -1,4 +1,4 @@
-//! Random commits.
+//! Generates random commits to the simulated repository.
 
 use hub_core::source::catalog::{Amount, GuardSpec};
 use proto_model::Wishes;
@@ -13,7 +13,7 @@ const BUNDLES_MAX: u64 = 5;
 const ITEMS_MAX: usize = 9;
 
 impl Repo {
-    /// Somebody commits something; says what.
+    /// Makes a random commit and returns its kind.
     pub(crate) fn commit(&mut self, rng: &mut Rng, counts: &mut Counts) -> Event {
         let before = self.content.clone();
         let event = self.change(rng);
@@ -28,14 +28,14 @@ impl Repo {
         event
     }
 
-    /// A bundle that a commit adds to may not render any more; a later commit mends it.
+    /// Sometimes makes a bundle that gained objects fail to render, until a later commit fixes it.
     fn spoil(&mut self, before: &Content, event: Event, rng: &mut Rng, counts: &mut Counts) {
         self.defective.take_if(|name| !self.content.bundles.contains_key(name) || rng.chance(400));
         let had = |name: &String| before.bundles.get(name).map_or(0, |bundle| bundle.items.len());
         let grown = self.content.bundles.iter().find(|(name, bundle)| bundle.items.len() > had(name));
         if let Some((name, _)) = grown.filter(|_| rng.chance(if event == Event::ObjectMoved { 300 } else { 50 })) {
             self.defective = Some(name.clone());
-            counts.event(Event::BundleSpoiled);
+            counts.event(Event::RenderBroken);
         }
     }
 
@@ -103,19 +103,24 @@ impl Repo {
         }
     }
 
-    fn with_bundle(&mut self, rng: &mut Rng, event: Event, act: impl FnOnce(&mut u64, &mut Bundle, &mut Rng)) -> Event {
+    fn with_bundle(
+        &mut self,
+        rng: &mut Rng,
+        event: Event,
+        change: impl FnOnce(&mut u64, &mut Bundle, &mut Rng),
+    ) -> Event {
         if let Some(name) = self.some_bundle(rng)
             && let Some(bundle) = self.content.bundles.get_mut(&name)
         {
-            act(&mut self.counter, bundle, rng);
+            change(&mut self.counter, bundle, rng);
         }
         event
     }
 
-    fn with_cluster(&mut self, rng: &mut Rng, event: Event, act: impl FnOnce(&mut Self, &str, &mut Rng)) -> Event {
+    fn with_cluster(&mut self, rng: &mut Rng, event: Event, change: impl FnOnce(&mut Self, &str, &mut Rng)) -> Event {
         let names: Vec<String> = self.content.clusters.keys().cloned().collect();
         if let Some(name) = rng.pick(&names) {
-            act(self, name, rng);
+            change(self, name, rng);
         }
         event
     }
@@ -125,8 +130,8 @@ impl Repo {
         rng.pick(&names).cloned()
     }
 
-    fn move_item(&mut self, rng: &mut Rng, is_doubled: bool) -> Event {
-        let event = if is_doubled { Event::ObjectDoubled } else { Event::ObjectMoved };
+    fn move_item(&mut self, rng: &mut Rng, is_duplicated: bool) -> Event {
+        let event = if is_duplicated { Event::ObjectDuplicated } else { Event::ObjectMoved };
         let (Some(from), Some(to)) = (self.some_bundle(rng), self.some_bundle(rng)) else {
             return event;
         };
@@ -135,7 +140,7 @@ impl Repo {
         let keys: Vec<Key> = source.items.keys().filter(movable).cloned().collect();
         let Some(key) = rng.pick(&keys).filter(|_| from != to) else { return event };
         let item = source.items.get(key).copied().unwrap_or_default();
-        if !is_doubled {
+        if !is_duplicated {
             source.items.remove(key);
         }
         if let Some(target) = self.content.bundles.get_mut(&to) {
@@ -144,7 +149,7 @@ impl Repo {
         event
     }
 
-    /// A bundle goes on under another name, and takes over what it had under the old one.
+    /// Renames a bundle. The new bundle takes over the objects of the old one.
     fn rename_bundle(&mut self, rng: &mut Rng) -> Event {
         let to = format!("b{}", rng.below(BUNDLES_MAX));
         if let Some(from) = self.some_bundle(rng)
@@ -186,7 +191,7 @@ fn add_item(counter: &mut u64, bundle: &mut Bundle, rng: &mut Rng) {
         return;
     }
     *counter += 1;
-    let sort = match rng.below(100) {
+    let kind = match rng.below(100) {
         0..=39 => Sort::ConfigMap,
         40..=54 => Sort::Secret,
         55..=69 => Sort::Deployment,
@@ -197,7 +202,7 @@ fn add_item(counter: &mut u64, bundle: &mut Bundle, rng: &mut Rng) {
         94..=95 => Sort::Definition,
         _ => Sort::Widget,
     };
-    let name = match sort {
+    let name = match kind {
         Sort::Namespace => format!("team-{}", rng.below(3)),
         Sort::Definition => "widgets.sim.test".to_owned(),
         _ => format!("o{counter}"),
@@ -209,11 +214,11 @@ fn add_item(counter: &mut u64, bundle: &mut Bundle, rng: &mut Rng) {
         .map(|key| key.name.clone())
         .chain(["shop".to_owned(), "shop".to_owned(), "default".to_owned()])
         .collect();
-    let namespace = match sort {
-        _ if sort.is_cluster_wide() => String::new(),
+    let namespace = match kind {
+        _ if kind.is_cluster_wide() => String::new(),
         _ => rng.pick(&namespaces).cloned().unwrap_or_default(),
     };
-    if sort == Sort::Widget {
+    if kind == Sort::Widget {
         let definition = Key {
             sort: Sort::Definition,
             namespace: String::new(),
@@ -222,36 +227,36 @@ fn add_item(counter: &mut u64, bundle: &mut Bundle, rng: &mut Rng) {
         };
         bundle.items.entry(definition).or_default();
     }
-    let key = Key { sort, namespace, name, is_sharded: !sort.is_shared() && rng.chance(150) };
+    let key = Key { sort: kind, namespace, name, is_sharded: !kind.is_shared() && rng.chance(150) };
     let item = Item {
         revision: *counter,
-        binds: !sort.is_shared() && rng.chance(300),
-        order: if !sort.is_shared() && rng.chance(150) { 1 } else { 0 },
-        wishes: wishes(sort, rng),
+        binds: !kind.is_shared() && rng.chance(300),
+        order: if !kind.is_shared() && rng.chance(150) { 1 } else { 0 },
+        wishes: wishes(kind, rng),
         form: 0,
     };
     bundle.items.insert(key, item);
 }
 
-/// What an object asks for: mostly nothing.
-fn wishes(sort: Sort, rng: &mut Rng) -> Wishes {
-    let mut wishes = Wishes::default();
-    match (sort, rng.below(100)) {
+/// Random apply and prune options. Most objects get the defaults.
+fn wishes(kind: Sort, rng: &mut Rng) -> Wishes {
+    let mut policy = Wishes::default();
+    match (kind, rng.below(100)) {
         (Sort::Namespace | Sort::Definition | Sort::Widget, _) => {}
-        // What is made anew must be free to go.
-        (Sort::Deployment, 0..=9) => wishes.replace = Some(Replace::Recreate),
-        (Sort::Deployment, 10..=29) => wishes.replace = Some(Replace::Orphan),
-        (_, 0..=29) if sort == Sort::Job => {}
-        (_, 0..=6) => wishes.prune = Prune::Keep,
-        (_, 7..=12) => wishes.prune = Prune::Confirm,
-        (_, 13..=19) => wishes.prune = Prune::First,
-        (_, 20..=25) => wishes.create_only = true,
+        // An object that may be recreated must be deletable, so it gets no prune option.
+        (Sort::Deployment, 0..=9) => policy.replace = Some(Replace::Recreate),
+        (Sort::Deployment, 10..=29) => policy.replace = Some(Replace::Orphan),
+        (_, 0..=29) if kind == Sort::Job => {}
+        (_, 0..=6) => policy.prune = Prune::Keep,
+        (_, 7..=12) => policy.prune = Prune::Confirm,
+        (_, 13..=19) => policy.prune = Prune::First,
+        (_, 20..=25) => policy.create_only = true,
         _ => {}
     }
-    if sort == Sort::Job && rng.chance(100) {
-        wishes.prune = Prune::First;
+    if kind == Sort::Job && rng.chance(100) {
+        policy.prune = Prune::First;
     }
-    wishes
+    policy
 }
 
 fn change_item(counter: &mut u64, bundle: &mut Bundle, rng: &mut Rng) {
