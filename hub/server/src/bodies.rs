@@ -1,5 +1,6 @@
-//! Bodies by digest, as the hub needs them: parsed, bound and encoded once, shared by everybody,
-//! within a limit of bytes.
+//! Caches bodies from the content-addressed store in parsed and wire-encoded form, within a memory limit.
+//!
+//! Also tracks which bodies must be replicated, fetched or protected from garbage collection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -17,26 +18,25 @@ use proto_wire::{Encoded, compress, sync as msg, to_spoke};
 use tokio::sync::Notify;
 use tracing::error;
 
-/// A part as it goes to many streams.
+/// A message encoded once and shared by many streams.
 pub type Part = Encoded<msg::HubMessage>;
 
-/// The objects of a variant, each with the key that all versions of one object share.
+/// A variant's objects, each with a key that is the same for all versions of that object.
 type Objects = Arc<Vec<(Digest, String)>>;
 
-/// A part that is encoded once, by whoever asks first; `None` where that failed.
+/// Encoded by the first caller; `None` if encoding failed.
 type Once = Arc<OnceLock<Option<Part>>>;
 
-/// Bodies, and what was made of them.
 pub struct Bodies {
     store: Arc<Store>,
-    /// Bodies that were put lately: the entry that names them may be on its way.
+    /// Recently stored bodies. They are not collected, because the entry that references them may still be in flight.
     recent: Mutex<BTreeMap<Digest, Instant>>,
-    /// Of these, those that the other replicas were not brought yet.
+    /// Bodies stored here that have not been sent to the other replicas.
     fresh: Mutex<BTreeSet<Digest>>,
-    /// Bodies that somebody looked for in vain.
+    /// Bodies that were requested but are not in the store.
     wanted: Mutex<BTreeSet<Digest>>,
     some_wanted: Notify,
-    /// What the disk refuses, and since when.
+    /// The kinds of disk write that are failing, and since when.
     refused: Mutex<BTreeMap<&'static str, Instant>>,
     variables: Cache<Digest, Arc<Variables>>,
     metas: Cache<Digest, Arc<VariantMeta>>,
@@ -47,7 +47,6 @@ pub struct Bodies {
 }
 
 impl Bodies {
-    /// Over a store.
     #[must_use]
     pub fn new(store: Arc<Store>) -> Self {
         let bytes = limits::SHARED_BODIES_BYTES_MAX / 4;
@@ -67,57 +66,50 @@ impl Bodies {
         }
     }
 
-    /// Stores bodies durably, and keeps them from being collected until the log may name them.
-    ///
-    /// # Errors
-    /// As [`Store::put`].
+    /// Stores bodies durably, pins them and queues them for replication.
     pub fn put(&self, bodies: &[(Digest, Kind, &[u8])]) -> Result<(), StoreError> {
         self.take_in(bodies)?;
         lock(&self.fresh).extend(bodies.iter().map(|(digest, ..)| *digest));
         Ok(())
     }
 
-    /// As [`Bodies::put`], for what another replica brought: it needs to go nowhere.
-    ///
-    /// # Errors
-    /// As [`Store::put`].
+    /// Like [`Self::put`], but does not queue the bodies for replication.
     pub fn take_in(&self, bodies: &[(Digest, Kind, &[u8])]) -> Result<(), StoreError> {
-        // Before the look whether they are there: from here on they stay.
+        // Pin first, so that a body that already exists is not collected in between.
         self.keep(bodies.iter().map(|(digest, ..)| *digest));
         let stored = self.store.put(bodies);
         self.note_disk("bodies", stored.is_ok());
         stored
     }
 
-    /// Whether the disk of this replica took something of a kind.
-    pub fn note_disk(&self, kind: &'static str, is_well: bool) {
+    /// Records whether a disk write of this kind succeeded.
+    pub fn note_disk(&self, kind: &'static str, succeeded: bool) {
         let mut refused = lock(&self.refused);
-        if is_well {
+        if succeeded {
             refused.remove(kind);
         } else {
             refused.entry(kind).or_insert_with(Instant::now);
         }
     }
 
-    /// Since when the disk has refused some kind of thing altogether.
+    /// Since when some kind of disk write has failed without a success in between.
     #[must_use]
     pub fn refused_since(&self) -> Option<Instant> {
         lock(&self.refused).values().min().copied()
     }
 
-    /// Keeps bodies from being collected until the log may name them.
+    /// Protects bodies from garbage collection until the log has had time to reference them.
     pub fn keep(&self, digests: impl Iterator<Item = Digest>) {
         let now = Instant::now();
         lock(&self.recent).extend(digests.map(|digest| (digest, now)));
     }
 
-    /// Those that were put since the last time, to bring them to the other replicas.
     #[must_use]
     pub fn take_fresh(&self) -> Vec<Digest> {
         std::mem::take(&mut *lock(&self.fresh)).into_iter().collect()
     }
 
-    /// Notes that a body is missing here.
+    /// Requests a body from the other replicas.
     pub fn want(&self, digest: Digest) {
         let mut wanted = lock(&self.wanted);
         if wanted.len() < limits::BODIES_WANTED_MAX {
@@ -126,37 +118,32 @@ impl Bodies {
         }
     }
 
-    /// Bodies that were missed since the last time.
     #[must_use]
     pub fn take_wanted(&self) -> BTreeSet<Digest> {
         std::mem::take(&mut *lock(&self.wanted))
     }
 
-    /// Resolves once a body is missed.
+    /// Resolves when a body is marked as missing.
     pub async fn some_wanted(&self) {
         self.some_wanted.notified().await;
     }
 
-    /// Removes those bodies that were not put lately. How many there were.
-    ///
-    /// # Errors
-    /// As [`Store::collect`].
+    /// Deletes those of `digests` that are not pinned, and returns their number.
     pub fn collect(&self, digests: &[Digest], now: Instant) -> Result<usize, StoreError> {
         let mut recent = lock(&self.recent);
         let kept = Duration::from_secs(limits::UNREFERENCED_BODY_SECS);
         recent.retain(|_, at| now.saturating_duration_since(*at) < kept);
         let old: Vec<Digest> = digests.iter().filter(|digest| !recent.contains_key(*digest)).copied().collect();
-        // The lock is held meanwhile: what is put now is stored anew afterwards.
+        // The lock is held during the deletion, so a concurrent `put` stores its body again afterwards.
         self.store.collect(&old)
     }
 
-    /// The store beneath.
     #[must_use]
     pub fn store(&self) -> &Arc<Store> {
         &self.store
     }
 
-    /// A body; `None` where the store does not have it: then it is looked for at the other replicas.
+    /// Reads a body. If it is not in the store, requests it from the other replicas and returns `None`.
     #[must_use]
     pub fn get(&self, digest: &Digest) -> Option<Arc<[u8]>> {
         match self.store.get(digest) {
@@ -166,14 +153,13 @@ impl Bodies {
             }
             Ok(found) => found,
             Err(error) => {
-                // A disk that fails shows here first. Whoever asked holds back.
-                error!(%digest, %error, "a body cannot be read");
+                // A failing disk usually shows here first. Callers treat the body as missing and wait.
+                error!(%digest, %error, "cannot read a body from the store");
                 None
             }
         }
     }
 
-    /// A table of variables.
     #[must_use]
     pub fn variables(&self, digest: &Digest) -> Option<Arc<Variables>> {
         self.variables.get_or(*digest, || {
@@ -182,13 +168,12 @@ impl Bodies {
         })
     }
 
-    /// A variant.
     #[must_use]
     pub fn variant(&self, digest: &Digest) -> Option<Variant> {
         Variant::decode(&self.get(digest)?).ok()
     }
 
-    /// What of a variant's objects can be told without their bodies.
+    /// Metadata of a variant's objects.
     #[must_use]
     pub fn meta(&self, digest: &Digest) -> Option<Arc<VariantMeta>> {
         self.metas.get_or(*digest, || {
@@ -201,20 +186,20 @@ impl Bodies {
         })
     }
 
-    /// A variant, encoded for streams, as the difference to `base` where there is one.
+    /// A variant encoded for streams, as a difference from `base` if given.
     #[must_use]
     pub fn variant_part(&self, digest: Digest, base: Option<Digest>) -> Option<Part> {
         self.part(digest, base, |bytes| ToSpoke::Variant(VariantPart { digest, base, bytes }))
     }
 
-    /// An object, encoded for streams, as the difference to `base` where there is one.
+    /// An object encoded for streams, as a difference from `base` if given.
     #[must_use]
     pub fn body_part(&self, digest: Digest, base: Option<Digest>) -> Option<Part> {
         self.part(digest, base, |bytes| ToSpoke::Body(BodyPart { digest, base, bytes }))
     }
 
-    /// Encodes once, however many streams ask at the same time.
-    fn part(&self, digest: Digest, base: Option<Digest>, word: impl FnOnce(Arc<[u8]>) -> ToSpoke) -> Option<Part> {
+    /// Encodes once, however many streams ask concurrently.
+    fn part(&self, digest: Digest, base: Option<Digest>, message: impl FnOnce(Arc<[u8]>) -> ToSpoke) -> Option<Part> {
         let key = (digest, base);
         let cell = self.parts.get_or(key, || Some((Arc::new(OnceLock::new()), 0)))?;
         let part = cell.get_or_init(|| {
@@ -224,12 +209,12 @@ impl Bodies {
                 None => None,
             };
             let packed = compress::compress(&bytes, prefix.as_deref()).ok()?;
-            let part = to_spoke::encode_shared(&word(packed.into())).ok()?;
+            let part = to_spoke::encode_shared(&message(packed.into())).ok()?;
             self.parts.weigh(&key, part.blob_bytes() + 256);
             Some(part)
         });
         if part.is_none() {
-            // It may be there the next time.
+            // Do not cache the failure: the body may arrive later.
             self.parts.remove(&key);
         }
         part.clone()
@@ -239,7 +224,7 @@ impl Bodies {
 impl Facts for Bodies {
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
         let meta = self.meta(&pair.variant)?;
-        // Most bundles name their objects alike everywhere: one set serves the whole fleet.
+        // Most bundles use no variables in object names, so one entry serves the whole fleet.
         let variables = if meta.binds_identities() { pair.variables } else { Digest::of(b"") };
         self.identities.get_or(Pair { variables, ..*pair }, || {
             let variables = self.variables(&pair.variables)?;
@@ -275,7 +260,7 @@ impl Variants for Bodies {
     fn objects(&self, variant: &Digest) -> Option<Objects> {
         self.objects.get_or(*variant, || {
             let meta = self.meta(variant)?;
-            // Unbound names will do: all versions of one object carry the same ones.
+            // Names without variables substituted are enough: they are the same in all versions of an object.
             let keyed = meta.objects.iter().map(|one| (one.digest, one.identity.to_string()));
             let out: Vec<(Digest, String)> = keyed.collect();
             let bytes = out.iter().map(|(_, key)| key.len() + 96).sum::<usize>() + 64;
@@ -288,7 +273,6 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Values by key within a limit of bytes; the one not used for longest goes first.
 struct Cache<K, V> {
     bytes_max: usize,
     state: Mutex<CacheState<K, V>>,
@@ -307,7 +291,6 @@ impl<K: Ord + Copy, V: Clone> Cache<K, V> {
         Self { bytes_max, state: Mutex::new(state) }
     }
 
-    /// The value, made where it is not there. Two may make it at once; the first is kept.
     fn get_or(&self, key: K, make: impl FnOnce() -> Option<(V, usize)>) -> Option<V> {
         if let Some(found) = self.lock().touch(&key) {
             return Some(found);
@@ -322,7 +305,6 @@ impl<K: Ord + Copy, V: Clone> Cache<K, V> {
         Some(value)
     }
 
-    /// Says how large a value has become.
     fn weigh(&self, key: &K, bytes: usize) {
         let mut state = self.lock();
         if let Some((value, _, _)) = state.remove(key) {
@@ -340,7 +322,6 @@ impl<K: Ord + Copy, V: Clone> Cache<K, V> {
     }
 }
 
-/// What an entry of a cache costs beside its value, in bytes.
 const ENTRY_BYTES: usize = 160;
 
 impl<K: Ord + Copy, V: Clone> CacheState<K, V> {
@@ -367,7 +348,6 @@ impl<K: Ord + Copy, V: Clone> CacheState<K, V> {
         Some(removed)
     }
 
-    /// The newest stays, however large it is: it is in use.
     fn shrink(&mut self, bytes_max: usize) {
         while self.bytes > bytes_max && self.values.len() > 1 {
             let Some((_, key)) = self.by_use.pop_first() else { return };
@@ -383,22 +363,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_not_used_for_longest_goes_first() {
+    fn evicts_least_recently_used() {
         let cache = Cache::new(3 * (100 + ENTRY_BYTES));
-        let made = |key: u32| cache.get_or(key, || Some((key, 100)));
+        let insert = |key: u32| cache.get_or(key, || Some((key, 100)));
         for key in [1, 2, 3] {
-            assert_eq!(made(key), Some(key));
+            assert_eq!(insert(key), Some(key));
         }
-        assert_eq!(cache.get_or(1, || None), Some(1), "still there, and used");
-        made(4);
-        assert_eq!(cache.get_or(2, || None), None, "the oldest went");
+        assert_eq!(cache.get_or(1, || None), Some(1), "a hit refreshes the entry");
+        insert(4);
+        assert_eq!(cache.get_or(2, || None), None, "the oldest entry was evicted");
         for key in [1, 3, 4] {
             assert_eq!(cache.get_or(key, || None), Some(key));
         }
     }
 
     #[test]
-    fn a_value_that_grows_makes_room() {
+    fn evicts_when_a_value_grows() {
         let cache = Cache::new(1_000);
         for key in [1, 2, 3] {
             cache.get_or(key, || Some((key, 0)));

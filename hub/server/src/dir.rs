@@ -1,125 +1,112 @@
-//! The directory of one hub: what lies in it, and writing files so that a loss of power cannot
-//! tear them.
+//! Defines the layout of a replica's data directory, and writes files atomically and durably.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-/// The paths of a hub's directory.
 #[derive(Clone, Debug)]
 pub struct Dir {
     root: PathBuf,
 }
 
-/// How far `init` came in a directory.
+/// Whether a directory has been initialized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// There is nothing of a hub in it.
     Empty,
-    /// `init` began here and did not end.
+    /// `init` started but did not finish.
     HalfMade,
-    /// A hub may run here.
     Ready,
-    /// Somebody else's files lie in it.
+    /// The directory contains unrelated files.
     Foreign,
 }
 
 impl Dir {
-    /// The directory at a path, which need not exist yet.
     #[must_use]
     pub fn new(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into() }
     }
 
-    /// The directory itself.
     #[must_use]
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// The hub's description; it is written last by `init`, so its presence says that all is there.
+    /// `init` writes this file last, so its presence means that the directory is complete.
     #[must_use]
     pub fn hub_file(&self) -> PathBuf {
         self.root.join("hub.json")
     }
 
-    /// Present while `init` works.
+    /// Exists while `init` runs.
     #[must_use]
     pub fn init_marker(&self) -> PathBuf {
         self.root.join("init.unfinished")
     }
 
-    /// The key that seals the CA's key and the bodies of Secrets.
+    /// The key that encrypts the CA key and Secret bodies.
     #[must_use]
     pub fn sealing_key(&self) -> PathBuf {
         self.root.join("sealing.key")
     }
 
-    /// The CA certificates to trust, PEM.
+    /// The trusted CA certificates, in PEM.
     #[must_use]
     pub fn authority_certificate(&self) -> PathBuf {
         self.root.join("ca.pem")
     }
 
-    /// The CA's private key, sealed.
     #[must_use]
     pub fn authority_key(&self) -> PathBuf {
         self.root.join("ca.key.sealed")
     }
 
-    /// The key for MACs over fences and session tokens, sealed.
+    /// The encrypted MAC key for fences and session tokens.
     #[must_use]
     pub fn mac_key(&self) -> PathBuf {
         self.root.join("mac.key.sealed")
     }
 
-    /// The first administrator's context, unless `init` was told another place.
+    /// Default location of the first administrator's context file.
     #[must_use]
     pub fn context(&self) -> PathBuf {
         self.root.join("admin.context.json")
     }
 
-    /// The replicated log.
     #[must_use]
     pub fn raft(&self) -> PathBuf {
         self.root.join("raft")
     }
 
-    /// Bodies by digest.
     #[must_use]
     pub fn bodies(&self) -> PathBuf {
         self.root.join("bodies")
     }
 
-    /// Clones of the sources.
+    /// Git mirrors of the sources.
     #[must_use]
     pub fn sources(&self) -> PathBuf {
         self.root.join("sources")
     }
 
-    /// What runs of Helm and Kustomize need while they last.
+    /// Scratch space for Helm and Kustomize.
     #[must_use]
     pub fn renderings(&self) -> PathBuf {
         self.root.join("renderings")
     }
 
-    /// Archives of charts from elsewhere, by digest.
+    /// Downloaded chart archives, by digest.
     #[must_use]
     pub fn charts(&self) -> PathBuf {
         self.root.join("charts")
     }
 
-    /// The port that was chosen at the first start.
+    /// Records the port chosen at the first start.
     #[must_use]
     pub fn port(&self) -> PathBuf {
         self.root.join("port")
     }
 
-    /// What `init` left here.
-    ///
-    /// # Errors
-    /// The directory cannot be read.
     pub fn state(&self) -> io::Result<State> {
         if self.hub_file().try_exists()? {
             return Ok(State::Ready);
@@ -134,10 +121,7 @@ impl Dir {
         }
     }
 
-    /// Makes the directory, readable by its owner alone.
-    ///
-    /// # Errors
-    /// It cannot be made.
+    /// Creates the directory with mode 0700.
     pub fn create(&self) -> io::Result<()> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.root)?;
         match self.root.parent() {
@@ -146,25 +130,21 @@ impl Dir {
         }
     }
 
-    /// Claims the directory for this process, for as long as the result lives.
-    ///
-    /// # Errors
-    /// Another process holds it, or the lock file cannot be opened.
+    /// Locks the directory until the returned file is dropped. Fails with `WouldBlock` if another process has the lock.
     pub fn lock(&self) -> io::Result<File> {
         let file =
             OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(self.root.join("lock"))?;
         file.try_lock().map_err(|error| match error {
-            fs::TryLockError::WouldBlock => io::Error::new(io::ErrorKind::WouldBlock, "another drover-hub runs in it"),
+            fs::TryLockError::WouldBlock => {
+                io::Error::new(io::ErrorKind::WouldBlock, "another drover-hub is using this directory")
+            }
             fs::TryLockError::Error(error) => error,
         })?;
         Ok(file)
     }
 }
 
-/// Writes a file whole or not at all, readable by its owner alone, durable on return.
-///
-/// # Errors
-/// It cannot be written.
+/// Writes a file atomically, with mode 0600. The file is durable on return.
 pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".new");
@@ -180,10 +160,7 @@ pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     }
 }
 
-/// Makes the names of a directory durable.
-///
-/// # Errors
-/// The directory cannot be opened or synced.
+/// Makes a directory's entries durable.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
@@ -197,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_tell_what_init_left() {
+    fn state_reflects_init_progress() {
         let temp = tempfile::tempdir().unwrap();
         let dir = Dir::new(temp.path().join("hub"));
         assert_eq!(dir.state().unwrap(), State::Empty);
@@ -212,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_the_owners_alone() {
+    fn files_are_private() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("key");
         write_durably(&path, b"secret").unwrap();
@@ -222,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn one_process_holds_a_directory() {
+    fn lock_is_exclusive() {
         let temp = tempfile::tempdir().unwrap();
         let dir = Dir::new(temp.path());
         let held = dir.lock().unwrap();

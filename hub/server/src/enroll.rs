@@ -1,5 +1,6 @@
-//! How spokes join, and how they renew a certificate that has ended. The one service that needs no
-//! client certificate.
+//! Enrolls spokes and new replicas, and renews expired spoke certificates.
+//!
+//! These calls need no client certificate: the caller proves itself with a token or with its enrolled key.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -18,14 +19,12 @@ use crate::identity::Name;
 use crate::identity::authority::Request as SigningRequest;
 use crate::leader::Refused;
 
-/// The service that spokes join through.
 #[derive(Clone)]
 pub struct Service {
     hub: Arc<Hub>,
 }
 
 impl Service {
-    /// The service of a hub.
     #[must_use]
     pub fn new(hub: Arc<Hub>) -> Self {
         Self { hub }
@@ -35,7 +34,7 @@ impl Service {
         if self.hub.enrolments.take(Instant::now()) {
             Ok(())
         } else {
-            Err(Status::resource_exhausted("many clusters join at once; try again in a moment"))
+            Err(Status::resource_exhausted("too many join requests; try again in a moment"))
         }
     }
 
@@ -64,10 +63,10 @@ impl Enroll for Service {
         let JoinRequest { token_id, secret, cluster, csr } = request.into_inner();
         let secret = Digest::of(secret.as_bytes());
         let is_known = |fleet: &Fleet| fleet.tokens.get(&token_id).is_some_and(|known| known.token.secret == secret);
-        // One answer for an unknown token and a wrong secret: it helps nobody to guess.
+        // An unknown token and a wrong secret get the same error, so that token ids cannot be probed.
         if !self.hub.confirms(is_known).await? {
             return Err(Status::permission_denied(
-                "the join token is not known here or has run out; make a new one with `drover cluster join-token`",
+                "the join token is unknown or expired; create a new one with `drover cluster join-token`",
             ));
         }
         let request = SigningRequest::parse(&csr).map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -88,16 +87,19 @@ impl Enroll for Service {
             .map_err(|error| Status::permission_denied(error.to_string()))?;
         let Name::Cluster(cluster) = &peer.name else {
             return Err(Status::permission_denied(
-                "this is an operator's certificate; make a new one with `drover-hub operator`",
+                "only cluster certificates can be renewed; issue an operator certificate with `drover-hub \
+                     operator`",
             ));
         };
         let grace = Duration::from_secs(limits::CERTIFICATE_GRACE_SECS);
         if SystemTime::now() > peer.not_after + grace {
-            return Err(Status::permission_denied("the certificate ended too long ago; join again with a new token"));
+            return Err(Status::permission_denied(
+                "the certificate expired too long ago to be renewed; join again with a new token",
+            ));
         }
         let request = SigningRequest::parse(&csr).map_err(|error| Status::invalid_argument(error.to_string()))?;
         if request.key() != peer.key {
-            return Err(Status::permission_denied("the request is not for the enrolled key"));
+            return Err(Status::permission_denied("the signing request is not for the enrolled key"));
         }
         let state = self.hub.state();
         standing(state.fleet(), cluster, peer.key).map_err(|refusal| Status::permission_denied(refusal.message()))?;

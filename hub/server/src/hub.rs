@@ -1,4 +1,4 @@
-//! One replica of the hub: its parts put together, started and stopped.
+//! Constructs, starts and stops one hub replica. No other module sees all of its components.
 
 use std::io;
 use std::net::SocketAddr;
@@ -41,48 +41,30 @@ use crate::source::{self, Pokes, Room};
 use crate::tls::{self, Acceptor, Certificate};
 use crate::{collect, control, enroll, hooks, sync};
 
-/// What the services of a replica share.
 pub struct Hub {
-    /// Who the hub is.
     pub identity: Identity,
-    /// The memory of this replica.
     pub node: Arc<Node>,
-    /// Bodies.
     pub bodies: Arc<Bodies>,
-    /// Fleet, as far as it was applied here.
     pub applied: watch::Receiver<Applied>,
-    /// The log itself.
     pub raft: Raft,
-    /// This replica among the others.
     pub replicas: Replicas,
-    /// The way into the log.
     pub leader: Handle,
-    /// What renders.
     pub renderer: Arc<Renderer>,
-    /// What is counted.
     pub metrics: Arc<Metrics>,
-    /// Attaches that are let through.
     pub attaches: Rate,
-    /// Enrolments that are let through.
     pub enrolments: Rate,
-    /// Room for fetches under way, beside that of the root source.
     pub fetches: Room,
-    /// Room for files that renderings under way read, in KiB.
     pub rendering: Arc<Semaphore>,
-    /// The sources that are followed.
     pub pokes: Pokes,
-    /// Turns true when the hub stops.
     pub stop: watch::Receiver<bool>,
 }
 
 impl Hub {
-    /// The present state of the fleet.
     #[must_use]
     pub fn state(&self) -> State {
         State::of(&self.applied.borrow())
     }
 
-    /// A state at or after an entry; this replica may be behind for a moment.
     pub(crate) async fn state_at(&self, min_applied_index: u64) -> Result<State, Status> {
         let mut applied = self.applied.clone();
         let wait = Duration::from_secs(limits::MIN_APPLIED_WAIT_SECS_MAX);
@@ -95,8 +77,6 @@ impl Hub {
         }
     }
 
-    /// Whether something is so in Fleet. It is not denied before this replica has what the leader has: a token may have been
-    /// made at another one a moment ago.
     pub(crate) async fn confirms(&self, is_so: impl Fn(&Fleet) -> bool) -> Result<bool, Status> {
         if is_so(self.state().fleet()) {
             return Ok(true);
@@ -107,24 +87,22 @@ impl Hub {
     }
 }
 
-/// How long the log may take to say why it has stopped.
+/// How long to wait for the log to report why it stopped.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
-/// Resolves when the log has stopped, with the reason.
+/// Resolves with the reason when the log stops.
 async fn log_ended(mut stopped: watch::Receiver<Option<Arc<str>>>) -> String {
     match stopped.wait_for(Option::is_some).await.as_deref() {
-        Ok(Some(reason)) => format!("the log has stopped: {reason}"),
-        _ => "the log has stopped".into(),
+        Ok(Some(reason)) => format!("the Raft log stopped: {reason}"),
+        _ => "the Raft log stopped".into(),
     }
 }
 
-/// Resolves when the hub stops.
 pub(crate) async fn stopping(stop: &mut watch::Receiver<bool>) {
-    // A hub that is gone without a word has stopped, too.
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-/// A replica that serves.
+/// A running replica.
 pub struct Running {
     address: SocketAddr,
     metrics_address: Option<SocketAddr>,
@@ -134,60 +112,55 @@ pub struct Running {
     acceptor: JoinHandle<()>,
     leader: JoinHandle<String>,
     others: Vec<JoinHandle<()>>,
-    /// Held for as long as the replica runs.
+    /// The lock on the data directory.
     _lock: std::fs::File,
 }
 
 impl Running {
-    /// Where it serves.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Where it serves metrics.
     #[must_use]
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.metrics_address
     }
 
-    /// Where it takes webhooks.
     #[must_use]
     pub fn hooks_address(&self) -> Option<SocketAddr> {
         self.hooks_address
     }
 
-    /// Which hub it is.
     #[must_use]
     pub fn hub_id(&self) -> &str {
         &self.hub.identity.hub.hub_id
     }
 
-    /// What its services share.
     #[must_use]
     pub fn hub(&self) -> &Arc<Hub> {
         &self.hub
     }
 
-    /// Resolves when the replica cannot go on, with the reason.
+    /// Resolves with the reason when the replica fails.
     pub async fn failed(&mut self) -> String {
-        const DEFECT: &str = "this is a defect of drover-hub; its log says where";
+        const DEFECT: &str = "this is a bug in drover-hub; see the log for details";
         let mut log = pin!(log_ended(self.hub.raft.stopped()));
         let ended = tokio::select! {
             biased;
             reason = &mut log => return reason,
             led = &mut self.leader => match led {
                 Ok(reason) => reason,
-                Err(_) => format!("the leader's loop panicked: {DEFECT}"),
+                Err(_) => format!("the leader loop panicked; {DEFECT}"),
             },
-            _ = &mut self.acceptor => format!("the acceptor ended: {DEFECT}"),
-            _ = select_all(&mut self.others) => format!("a task ended that must not: {DEFECT}"),
+            _ = &mut self.acceptor => format!("the connection acceptor exited; {DEFECT}"),
+            _ = select_all(&mut self.others) => format!("a background task exited; {DEFECT}"),
         };
-        // With the log the rest ends, which may be seen first, and only the log knows why.
+        // When the log stops, other tasks exit too and may be noticed first, but only the log knows the cause.
         tokio::time::timeout(LAST_WORDS, log).await.unwrap_or(ended)
     }
 
-    /// Asks spokes to come back later, lets connections end, and closes the log.
+    /// Redirects spokes to other replicas, drains connections and closes the log.
     pub async fn stop(self) {
         info!("stopping");
         self.stop.send_replace(true);
@@ -202,18 +175,12 @@ impl Running {
     }
 }
 
-/// Starts a replica on an initialised directory; it serves when this returns.
-///
-/// # Errors
-/// What is missing or broken, where, and what to do next.
+/// Starts a replica in an initialized directory. It is serving when this returns.
 pub async fn start(args: Run) -> anyhow::Result<Running> {
     start_with(args, Fetcher::default()).await
 }
 
-/// As [`start`], with another way to fetch: programs whose `main` is not `drover-hub`'s.
-///
-/// # Errors
-/// As [`start`].
+/// Like [`start`], with a custom fetcher, for programs whose `main` is not that of `drover-hub`.
 pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> {
     let fetcher = fetcher.private(&args.dir);
     let dir = Dir::new(&args.dir);
@@ -222,7 +189,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
         move || open(&dir)
     })
     .await
-    .map_err(|_| anyhow!("opening the hub's directory panicked"))??;
+    .map_err(|_| anyhow!("opening the data directory panicked"))??;
     let listener = listen(&dir, args.listen).await?;
     let address = listener.local_addr()?;
     let addresses = advertised(&identity.hub.advertise, address);
@@ -285,15 +252,14 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     Ok(Running { address, metrics_address, hooks_address, hub, stop, acceptor, leader, others, _lock: lock })
 }
 
-/// Claims the directory. A process that has just ended may be held open a moment longer by a child
-/// of ours that was being started.
+/// Locks the directory, retrying briefly: a child that the previous process was forking may still hold the lock.
 fn claim(dir: &Dir) -> io::Result<std::fs::File> {
     const WAIT: Duration = Duration::from_millis(50);
-    let mut left = Duration::from_secs(limits::CLAIM_SECS_MAX);
+    let mut remaining = Duration::from_secs(limits::CLAIM_SECS_MAX);
     loop {
         match dir.lock() {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock && !left.is_zero() => {
-                left = left.saturating_sub(WAIT);
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock && !remaining.is_zero() => {
+                remaining = remaining.saturating_sub(WAIT);
                 std::thread::sleep(WAIT);
             }
             result => return result,
@@ -302,36 +268,35 @@ fn claim(dir: &Dir) -> io::Result<std::fs::File> {
 }
 
 fn open(dir: &Dir) -> anyhow::Result<(std::fs::File, Identity, Store)> {
-    // Before the lock, which would make the directory look like somebody's.
+    // Check before locking, because the lock file would make an empty directory non-empty.
     crate::identity::HubFile::load(dir)?;
-    let lock = claim(dir).with_context(|| format!("claim {}", dir.root().display()))?;
+    let lock = claim(dir).with_context(|| format!("lock {}", dir.root().display()))?;
     let identity = Identity::load(dir, &SealingKey::load(&dir.sealing_key())?)?;
     let store = Store::open(&dir.bodies(), SealingKey::load(&dir.sealing_key())?)?;
     Ok((lock, identity, store))
 }
 
-/// How often the port of the last start is tried, and how long apart.
+/// Retries for binding the port of the previous start.
 const PORT_TRIES: u32 = 20;
 const PORT_WAIT: Duration = Duration::from_millis(100);
 
-/// Listens; a port of 0 means the one of the last start where it is free, so that spokes find the
-/// hub again.
+/// Binds the listener. Port 0 reuses the port of the previous start if possible, so that spokes find the hub again.
 async fn listen(dir: &Dir, wanted: SocketAddr) -> anyhow::Result<TcpListener> {
     if wanted.port() != 0 {
         return TcpListener::bind(wanted).await.with_context(|| format!("listen on {wanted}"));
     }
     let last = std::fs::read_to_string(dir.port()).ok();
     if let Some(port) = last.and_then(|text| text.trim().parse::<u16>().ok()) {
-        let again = SocketAddr::new(wanted.ip(), port);
+        let previous = SocketAddr::new(wanted.ip(), port);
         for _ in 0..PORT_TRIES {
-            match TcpListener::bind(again).await {
+            match TcpListener::bind(previous).await {
                 Ok(listener) => return Ok(listener),
-                // Somebody may have it for a moment, and spokes know no other.
+                // The port may be in use only briefly, and spokes know no other.
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => tokio::time::sleep(PORT_WAIT).await,
-                Err(error) => return Err(error).with_context(|| format!("listen on {again}")),
+                Err(error) => return Err(error).with_context(|| format!("listen on {previous}")),
             }
         }
-        warn!(address = %again, "the port of the last start is taken; choosing another");
+        warn!(address = %previous, "the port of the previous start is in use; choosing another");
     }
     let listener = TcpListener::bind(wanted).await.with_context(|| format!("listen on {wanted}"))?;
     let port = listener.local_addr()?.port();
@@ -340,7 +305,7 @@ async fn listen(dir: &Dir, wanted: SocketAddr) -> anyhow::Result<TcpListener> {
     Ok(listener)
 }
 
-/// The advertised addresses, with the port that was chosen where they leave it open.
+/// The advertised addresses, with port 0 replaced by the bound port.
 fn advertised(addresses: &[String], bound: SocketAddr) -> Vec<String> {
     addresses
         .iter()
@@ -362,7 +327,6 @@ fn certificates(hub: &Hub) -> anyhow::Result<(Arc<rustls::ServerConfig>, Fresh)>
     Ok((tls, Box::pin(certificate.keep_fresh(Arc::clone(authority), hosts, renew_at))))
 }
 
-/// Everything that the one port serves.
 fn routes(hub: &Arc<Hub>) -> anyhow::Result<Routes> {
     let small = limits::SYNC_MESSAGE_BYTES_MAX;
     let large = limits::CONTROL_MESSAGE_BYTES_MAX;
@@ -370,7 +334,7 @@ fn routes(hub: &Arc<Hub>) -> anyhow::Result<Routes> {
         .register_encoded_file_descriptor_set(proto_wire::DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1()
-        .context("describe the services")?;
+        .context("build the gRPC reflection service")?;
     let (reporter, health) = tonic_health::server::health_reporter();
     let serving = async move {
         reporter.set_serving::<ControlServer<control::Service>>().await;
@@ -390,7 +354,7 @@ fn routes(hub: &Arc<Hub>) -> anyhow::Result<Routes> {
                 .max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX),
         )
         .add_service(ControlServer::new(control::Service::new(Arc::clone(hub))).max_decoding_message_size(large))
-        // Asked before a message is read: those of replicas may be large.
+        // Authorize in an interceptor, before a possibly large message is read.
         .add_service(InterceptedService::new(
             PeerServer::new(replicas::Service::new(Arc::clone(hub)))
                 .max_decoding_message_size(limits::REPLICA_MESSAGE_BYTES_MAX)
@@ -406,7 +370,6 @@ fn routes(hub: &Arc<Hub>) -> anyhow::Result<Routes> {
     Ok(routes.routes())
 }
 
-/// What renders, with the programs of the arguments.
 fn renderer(args: &Run, dir: &Dir) -> Renderer {
     let programs = Programs::new(hub_render::Options {
         helm: args.helm.clone(),
@@ -415,13 +378,13 @@ fn renderer(args: &Run, dir: &Dir) -> Renderer {
         ..hub_render::Options::default()
     });
     for (tool, given) in [(Tool::Helm, &args.helm), (Tool::Kustomize, &args.kustomize)] {
-        // Where nobody asked for one, only bundles that need it say that it is missing.
+        // If no path was configured, a missing tool is reported only on the bundles that need it.
         if let Some(problem) = given.as_ref().and_then(|_| programs.problem(tool)) {
             tracing::warn!("bundles that need {tool} are held: {problem}");
         }
     }
-    for door in programs.open_doors() {
-        tracing::warn!("{door}");
+    for warning in programs.open_doors() {
+        tracing::warn!("{warning}");
     }
     let mut charts = Charts::in_folder(dir.charts());
     if let Some(folder) = args.credentials_dir.clone() {
@@ -435,7 +398,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_open_port_is_filled_in() {
+    fn port_zero_is_replaced_by_bound_port() {
         let bound = SocketAddr::from(([127, 0, 0, 1], 4711));
         let addresses = ["hub.example.com:7443".to_owned(), "127.0.0.1:0".to_owned()];
         assert_eq!(advertised(&addresses, bound), ["hub.example.com:7443", "127.0.0.1:4711"]);

@@ -1,4 +1,4 @@
-//! Fleet behind the replicated log: entries in, answers out.
+//! Adapts `Fleet` to the Raft state machine interface, and gives read access to the applied state.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,41 +12,37 @@ use tokio::task::spawn_blocking;
 
 use crate::dir::Dir;
 
-/// The replicated log of a hub.
 pub type Raft = hub_raft::Raft<Replicated>;
-/// A state of Fleet and the index of the entry that made it.
+/// The state machine and the index of its last applied entry.
 pub type Applied = hub_raft::Applied<Replicated>;
 
-/// Fleet, as the log drives it.
 #[derive(Clone)]
 pub struct Replicated {
     fleet: Fleet,
-    /// As it was at the last revision at which replicas compare theirs.
+    /// Fleet at the last revision at which replicas compare state digests.
     marked: Option<Arc<Fleet>>,
 }
 
 impl Replicated {
-    /// A state that nothing was compared of yet.
     #[must_use]
     pub fn new(fleet: Fleet) -> Self {
         Self { fleet, marked: None }
     }
 
-    /// The state itself.
     #[must_use]
     pub fn into_fleet(self) -> Fleet {
         self.fleet
     }
 }
 
-/// What an entry answers to the leader that proposed it.
+/// The result of applying an entry, returned to the leader that proposed it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// It took effect; what was done for operators, by request id.
+    /// Applied. Contains the results for operators, by request id.
     Done(Vec<(String, String)>),
-    /// Nothing of it took effect: it was made from another state.
+    /// Rejected, because the entry was computed from a different revision.
     Stale,
-    /// Nothing of it took effect, and why.
+    /// Rejected, with the reason.
     Refused(String),
 }
 
@@ -67,7 +63,6 @@ impl Outcome {
         }
     }
 
-    /// Reads what the log answered.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         serde_json::from_slice(bytes).ok()
@@ -78,9 +73,11 @@ impl Machine for Replicated {
     fn apply(&mut self, _: u64, entry: &[u8]) -> Result<Vec<u8>, Stop> {
         let entry = Entry::decode(entry).map_err(|error| Stop(error.to_string()))?;
         if let Some(level) = too_new(&entry) {
-            let words =
-                format!("the hub rises to level {level}, and this version supports up to {LEVEL}: upgrade drover-hub");
-            return Err(Stop(words));
+            let message = format!(
+                "the hub moved to feature level {level}, but this version supports only up to {LEVEL}; \
+                     upgrade drover-hub"
+            );
+            return Err(Stop(message));
         }
         let outcome = Outcome::of(self.fleet.apply(&entry));
         if matches!(outcome, Outcome::Done(_)) && self.fleet.revision.is_multiple_of(limits::AGREE_REVISIONS) {
@@ -98,52 +95,42 @@ impl Machine for Replicated {
     }
 }
 
-/// The Fleet of a state.
 #[must_use]
 pub fn fleet(applied: &Applied) -> &Fleet {
     &applied.machine.fleet
 }
 
-/// A state of the fleet that may be kept.
+/// An immutable, cheaply cloned view of Fleet at one log index.
 #[derive(Clone)]
 pub struct State {
-    /// Index of the last entry that it contains.
     pub index: u64,
     machine: Arc<Replicated>,
 }
 
 impl State {
-    /// The state that a watch shows now.
     #[must_use]
     pub fn of(applied: &Applied) -> Self {
         Self { index: applied.index, machine: Arc::clone(&applied.machine) }
     }
 
-    /// Fleet.
     #[must_use]
     pub fn fleet(&self) -> &Fleet {
         &self.machine.fleet
     }
 
-    /// Fleet as it was at the last revision at which replicas compare theirs.
+    /// Fleet at the last revision at which replicas compare state digests.
     #[must_use]
     pub fn marked(&self) -> Option<Arc<Fleet>> {
         self.machine.marked.clone()
     }
 }
 
-/// Makes the log of a new hub; gives the id of its first replica.
-///
-/// # Errors
-/// There is one already, or the disk refuses.
+/// Creates the log of a new hub and returns the id of its first replica.
 pub async fn found(dir: &Dir) -> Result<u64, InitError> {
     make(dir, hub_raft::found).await
 }
 
-/// Makes the log of a replica that joins a hub; gives its id.
-///
-/// # Errors
-/// As [`found`].
+/// Creates the log of a joining replica and returns its id.
 pub async fn join(dir: &Dir) -> Result<u64, InitError> {
     make(dir, hub_raft::join).await
 }
@@ -151,8 +138,8 @@ pub async fn join(dir: &Dir) -> Result<u64, InitError> {
 async fn make(dir: &Dir, make: fn(&Path) -> Result<u64, InitError>) -> Result<u64, InitError> {
     let path = dir.raft();
     match spawn_blocking(move || make(&path)).await {
-        Ok(made) => made,
-        // The task is never aborted; it ended by a panic, which was told on stderr.
+        Ok(result) => result,
+        // The task is never aborted, so it panicked, which has been printed to stderr.
         Err(_) => Err(InitError::Exists { dir: dir.raft() }),
     }
 }

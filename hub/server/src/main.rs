@@ -1,4 +1,4 @@
-//! `drover-hub`: reads Git, works out what each cluster should run, and streams it to the spokes.
+//! The `drover-hub` binary: reads Git, computes what each cluster should run, and streams it to the spokes.
 
 use std::fs::File;
 use std::io::{IsTerminal as _, Read};
@@ -17,7 +17,7 @@ use tokio::task::spawn_blocking;
 use tracing_subscriber::EnvFilter;
 
 fn main() -> ExitCode {
-    // Fetches and renderings run in children of this same program.
+    // Fetches and renderings run in child processes of this binary.
     if let Some(code) = hub_git::child_main().or_else(hub_render::child_main) {
         return code;
     }
@@ -44,8 +44,8 @@ async fn carry_out(verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Init(args) => {
             let dir = Dir::new(&args.dir);
-            let made = identity::init(&dir, &args.advertise, args.context.as_deref(), SystemTime::now()).await?;
-            print_line(&serde_json::json!({"hub_id": made.hub_id, "context": made.context}));
+            let created = identity::init(&dir, &args.advertise, args.context.as_deref(), SystemTime::now()).await?;
+            print_line(&serde_json::json!({"hub_id": created.hub_id, "context": created.context}));
             Ok(())
         }
         Verb::Join(args) => {
@@ -100,7 +100,7 @@ async fn carry_out(verb: Verb) -> anyhow::Result<()> {
 
 fn back(hub: Back) -> anyhow::Result<()> {
     print_line(&serde_json::to_value(hub)?);
-    tracing::info!("the hub moves nothing until an operator runs `drover hub resume`");
+    tracing::info!("deployments are paused until an operator runs `drover hub resume`");
     Ok(())
 }
 
@@ -110,7 +110,7 @@ fn read_line() -> anyhow::Result<String> {
     Ok(line)
 }
 
-#[allow(clippy::print_stdout, reason = "the one thing that goes to stdout")]
+#[allow(clippy::print_stdout, reason = "the only output on stdout")]
 fn print_line(line: &serde_json::Value) {
     println!("{line}");
 }
@@ -127,7 +127,7 @@ fn log_to_stderr(format: LogFormat) {
     }
 }
 
-/// Asks the kernel to kill this process when its parent ends, however that ends.
+/// Asks the kernel to kill this process when its parent exits.
 #[allow(unsafe_code, reason = "there is no other way to ask the kernel")]
 fn die_with(parent: u32) {
     // SAFETY: both calls take plain numbers, touch no memory and cannot fail with these.
@@ -135,7 +135,7 @@ fn die_with(parent: u32) {
         libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL);
         libc::getppid()
     };
-    // The parent may have ended before the request: then somebody else has adopted this process.
+    // The parent may have exited before the call, in which case this process has been reparented.
     if u32::try_from(now) != Ok(parent) {
         std::process::exit(1);
     }

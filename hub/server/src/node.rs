@@ -1,5 +1,7 @@
-//! What lives in the memory of this replica: who is attached, what spokes reported in detail, how
-//! sources fare. Nothing here survives the process, and nothing here decides what runs where.
+//! Stores all status that is not in the replicated log: spoke connections, detailed reports and source errors.
+//!
+//! Nothing here survives a restart, and nothing here decides what runs where. Replicas exchange their status, so that
+//! any of them can answer for the whole fleet.
 
 mod around;
 mod others;
@@ -23,67 +25,56 @@ use crate::sync::Asks;
 use around::Seen;
 pub use others::{Others, Remembered};
 
-/// The memory of this replica.
+/// The unreplicated status of this replica, and a copy of the other replicas' status.
 pub struct Node {
     bodies: Arc<Bodies>,
     clusters: Mutex<BTreeMap<String, Live>>,
     sources: Mutex<BTreeMap<String, SourceState>>,
     changes: watch::Sender<u64>,
-    /// What the other replicas remember.
     others: Others,
     around: Seen,
 }
 
-/// What is known of one cluster beside Fleet.
+/// Status of a cluster whose spoke is or was connected to this replica.
 #[derive(Default)]
 struct Live {
     connection: Connection,
     reports: BTreeMap<String, Arc<Report>>,
-    /// By bundle: what is said of which content, and since when. Beside the reports, of which a
-    /// spoke tells the digest, and which it tells anew after a restart, with times of its own.
+    /// By bundle, the reported state and when it was first reported. Kept apart from `reports`, which must match the
+    /// spoke's digest and which a restarted spoke resends with new timestamps.
     since: BTreeMap<String, (State, u64)>,
     stream: Option<Arc<Stream>>,
-    /// The last session that was opened here: the reports hold in it.
+    /// The last session opened here, to which `reports` belong.
     session: SessionId,
-    /// The last session in which the spoke spoke after its Welcome, so that it has the token.
     confirmed: SessionId,
-    /// The change of this memory that it was changed with last.
+    /// The value of the change counter at this cluster's last change.
     changed_at: u64,
 }
 
-/// What a report says of which content: variant, variables, sync and health.
+/// Variant, variables, sync status and health.
 type State = (Option<Digest>, Digest, Sync, Health);
 
-/// The handle of a stream that stands.
 #[derive(Debug)]
 pub struct Stream {
-    /// The session.
     pub session: SessionId,
-    /// Tells the stream to look at Fleet again.
     pub changed: Notify,
-    /// Tells the stream that a newer one took its place.
     pub displaced: Notify,
-    /// What operators ask its spoke.
     pub asks: Asks,
-    /// Version of the asks that the spoke answers.
     pub answers: u32,
-    /// Version of the suspensions that the spoke heeds.
     pub heeds: u32,
 }
 
-/// How a source fares.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SourceState {
-    /// What went wrong with the last fetch; `None` where it went well.
+    /// Why the last fetch failed.
     pub error: Option<String>,
-    /// Why its head is not in the log; `None` where it is, or none was read.
+    /// Why the fetched commit is not in the log.
     pub unpublished: Option<String>,
-    /// When it was last fetched with success, milliseconds since 1970.
+    /// Time of the last successful fetch.
     pub fetched_unix_millis: Option<u64>,
 }
 
 impl Node {
-    /// An empty memory.
     #[must_use]
     pub fn new(bodies: Arc<Bodies>) -> Self {
         let (clusters, sources) = (Mutex::default(), Mutex::default());
@@ -97,81 +88,76 @@ impl Node {
         }
     }
 
-    /// Changes with everything that is shown; the value itself means nothing.
+    /// A counter that increases whenever status changes. It is meaningful only on this replica.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
-    /// What the other replicas remember.
     #[must_use]
     pub fn others(&self) -> &Others {
         &self.others
     }
 
-    /// What the leader sees beside the log: this replica, or the one that says so.
+    /// Stores the planner inputs sampled by the leader, which may be this replica.
     pub fn see_around(&self, around: &Around) {
         if self.around.see(around) {
             self.changed();
         }
     }
 
-    /// Nobody leads, as far as this replica knows: time stands still.
+    /// Stops the fleet clock while no leader is known.
     pub fn stand_still(&self) {
         self.around.stand_still();
     }
 
-    /// What the leader saw last, where this replica leads.
     #[must_use]
     pub fn seen_around(&self) -> Around {
         self.around.now()
     }
 
-    /// What is shown has changed, here or elsewhere.
+    /// Increments the change counter.
     pub fn notify(&self) {
         self.changed();
     }
 
-    /// What is remembered here of the clusters that changed since a change, and the last one. 0: of all.
+    /// The local clusters that changed after counter value `change` (all for 0), and the current counter value.
     #[must_use]
     pub fn changed_since(&self, change: u64) -> (Vec<(String, Remembered)>, u64) {
         let clusters = self.lock();
-        let upto = *self.changes.borrow();
-        let changed = clusters.iter().filter(|(_, live)| live.changed_at > change);
-        (changed.map(|(name, live)| (name.clone(), live.remembered())).collect(), upto)
+        let counter = *self.changes.borrow();
+        let changed = clusters.iter().filter(|(_, entry)| entry.changed_at > change);
+        (changed.map(|(name, entry)| (name.clone(), entry.remembered())).collect(), counter)
     }
 
-    /// How the sources fare that are followed from here.
+    /// Status of the sources that this replica polls.
     #[must_use]
     pub fn own_sources(&self) -> BTreeMap<String, SourceState> {
         self.sources.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Tells all streams to look at Fleet again.
     pub fn nudge_all(&self) {
         let clusters = self.lock();
-        clusters.values().filter_map(|live| live.stream.as_ref()).for_each(|stream| stream.changed.notify_one());
+        clusters.values().filter_map(|entry| entry.stream.as_ref()).for_each(|stream| stream.changed.notify_one());
     }
 
-    /// A stream stands from now on; one that stood before is displaced. `None`: a newer one
-    /// stands already. Reports that are not those of which the spoke names the digest are forgotten: it will tell them all.
     pub fn attach(&self, cluster: &str, session: SessionId, hello: &Hello) -> Option<Arc<Stream>> {
         let (changed, displaced, asks) = (Notify::new(), Notify::new(), Asks::default());
         let stream = Arc::new(Stream { session, changed, displaced, asks, answers: hello.asks, heeds: hello.suspends });
         let mut is_newest = true;
-        self.with(cluster, |live| {
-            if live.stream.as_ref().is_some_and(|one| one.session > session) {
+        self.with(cluster, |entry| {
+            if entry.stream.as_ref().is_some_and(|one| one.session > session) {
                 is_newest = false;
                 return;
             }
-            if let Some(old) = live.stream.replace(Arc::clone(&stream)) {
+            if let Some(old) = entry.stream.replace(Arc::clone(&stream)) {
                 old.displaced.notify_one();
             }
-            if level(live.reports.values().map(|report| &**report)) != hello.level {
-                live.reports.clear();
+            if level(entry.reports.values().map(|report| &**report)) != hello.level {
+                entry.reports.clear();
             }
-            live.session = session;
-            live.connection = Connection {
+            entry.session = session;
+            entry.connection = Connection {
                 connected: true,
                 seen_unix_millis: unix_millis(),
                 version: hello.version.clone(),
@@ -182,129 +168,117 @@ impl Node {
         is_newest.then_some(stream)
     }
 
-    /// A stream has ended.
     pub fn detach(&self, cluster: &str, stream: &Arc<Stream>) {
-        self.with(cluster, |live| {
-            if live.stream.as_ref().is_some_and(|one| Arc::ptr_eq(one, stream)) {
-                live.stream = None;
-                live.connection.connected = false;
-                live.connection.seen_unix_millis = unix_millis();
+        self.with(cluster, |entry| {
+            if entry.stream.as_ref().is_some_and(|one| Arc::ptr_eq(one, stream)) {
+                entry.stream = None;
+                entry.connection.connected = false;
+                entry.connection.seen_unix_millis = unix_millis();
             }
         });
     }
 
-    /// The stream of a cluster, where one stands.
     #[must_use]
     pub fn stream(&self, cluster: &str) -> Option<Arc<Stream>> {
         self.lock().get(cluster)?.stream.clone()
     }
 
-    /// The streams that stand.
     #[must_use]
     pub fn attached(&self) -> usize {
-        self.lock().values().filter(|live| live.stream.is_some()).count()
+        self.lock().values().filter(|entry| entry.stream.is_some()).count()
     }
 
-    /// Tells the stream of a cluster, where one stands, to look at Fleet again.
     pub fn nudge(&self, cluster: &str) {
-        if let Some(stream) = self.lock().get(cluster).and_then(|live| live.stream.as_ref()) {
+        if let Some(stream) = self.lock().get(cluster).and_then(|entry| entry.stream.as_ref()) {
             stream.changed.notify_one();
         }
     }
 
-    /// Forgets clusters that are no longer in the fleet and not attached.
     pub fn forget(&self, cluster: &str) {
         self.others.forget_cluster(cluster);
         let mut clusters = self.lock();
-        if clusters.get(cluster).is_some_and(|live| live.stream.is_none()) {
+        if clusters.get(cluster).is_some_and(|entry| entry.stream.is_none()) {
             clusters.remove(cluster);
         }
     }
 
-    /// The digest over the reports of a cluster, where any are remembered.
+    /// The digest of a cluster's stored reports.
     #[must_use]
     pub fn level(&self, cluster: &str) -> Option<Digest> {
         let clusters = self.lock();
-        let live = clusters.get(cluster)?;
-        Some(level(live.reports.values().map(|report| &**report)))
+        let entry = clusters.get(cluster)?;
+        Some(level(entry.reports.values().map(|report| &**report)))
     }
 
-    /// The bundles of a cluster, or of them the one that is named, that were suspended there, as far as its spoke said.
+    /// The bundles that the spoke reports as suspended locally, optionally restricted to `bundle`.
     #[must_use]
     pub fn suspended_there(&self, cluster: &str, bundle: Option<&str>) -> Vec<String> {
         let clusters = self.lock();
-        let reports = clusters.get(cluster).into_iter().flat_map(|live| live.reports.values());
-        let is_meant = |report: &&Arc<Report>| bundle.is_none_or(|name| report.bundle == name);
-        let is_here = |report: &&Arc<Report>| {
+        let reports = clusters.get(cluster).into_iter().flat_map(|entry| entry.reports.values());
+        let is_selected = |report: &&Arc<Report>| bundle.is_none_or(|name| report.bundle == name);
+        let is_local = |report: &&Arc<Report>| {
             let mut problems = report.problems.iter();
             report.suspended && problems.any(|one| one.message.starts_with(SUSPENDED_LOCALLY))
         };
-        reports.filter(is_meant).filter(is_here).map(|report| report.bundle.clone()).collect()
+        reports.filter(is_selected).filter(is_local).map(|report| report.bundle.clone()).collect()
     }
 
-    /// All reports of spokes that are attached here, or once were, by cluster, and the session in which they hold.
+    /// Every report received by this replica, with its cluster and session.
     #[must_use]
     pub fn reports(&self) -> Vec<(String, SessionId, Arc<Report>)> {
         let clusters = self.lock();
-        let of = |(name, live): (&String, &Live)| {
-            live.reports.values().map(|report| (name.clone(), live.session, Arc::clone(report))).collect::<Vec<_>>()
+        let of = |(name, entry): (&String, &Live)| {
+            entry.reports.values().map(|report| (name.clone(), entry.session, Arc::clone(report))).collect::<Vec<_>>()
         };
         clusters.iter().flat_map(of).collect()
     }
 
-    /// What is remembered of the reports of one cluster.
     #[must_use]
     pub fn reports_of(&self, cluster: &str) -> Vec<Arc<Report>> {
-        self.lock().get(cluster).map(|live| live.reports.values().cloned().collect()).unwrap_or_default()
+        self.lock().get(cluster).map(|entry| entry.reports.values().cloned().collect()).unwrap_or_default()
     }
 
-    /// Remembers a report. `false`: the cluster has more bundles than one can have.
+    /// Stores a report. Returns `false` if the cluster would exceed the bundle limit.
     pub fn report(&self, cluster: &str, report: &Report) -> bool {
         let mut taken = true;
-        self.with(cluster, |live| {
-            let known = live.reports.contains_key(&report.bundle);
-            if !known && live.reports.len() >= limits::BUNDLES_PER_CLUSTER_MAX {
+        self.with(cluster, |entry| {
+            let known = entry.reports.contains_key(&report.bundle);
+            if !known && entry.reports.len() >= limits::BUNDLES_PER_CLUSTER_MAX {
                 taken = false;
                 return;
             }
-            live.note_since(report, unix_millis());
-            live.reports.insert(report.bundle.clone(), Arc::new(report.clone()));
+            entry.note_since(report, unix_millis());
+            entry.reports.insert(report.bundle.clone(), Arc::new(report.clone()));
         });
         taken
     }
 
-    /// The last session of an incarnation of which the spoke has shown that it knows it; 0 where
-    /// none is remembered.
     #[must_use]
     pub fn confirmed(&self, cluster: &str, incarnation: u64) -> u64 {
-        match self.lock().get(cluster).map(|live| live.confirmed) {
+        match self.lock().get(cluster).map(|entry| entry.confirmed) {
             Some(last) if last.incarnation == incarnation => last.number,
             _ => 0,
         }
     }
 
-    /// The spoke spoke in a session.
     pub fn heard(&self, cluster: &str, session: SessionId) {
         let mut clusters = self.lock();
-        if let Some(live) = clusters.get_mut(cluster) {
-            live.confirmed = live.confirmed.max(session);
-            live.connection.seen_unix_millis = unix_millis();
+        if let Some(entry) = clusters.get_mut(cluster) {
+            entry.confirmed = entry.confirmed.max(session);
+            entry.connection.seen_unix_millis = unix_millis();
         }
     }
 
-    /// Changes what is shown of a connection.
     pub fn update(&self, cluster: &str, change: impl FnOnce(&mut Connection)) {
-        self.with(cluster, |live| change(&mut live.connection));
+        self.with(cluster, |entry| change(&mut entry.connection));
     }
 
-    /// Counts bytes that a stream was given.
     pub fn sent(&self, cluster: &str, bytes: u64) {
-        if let Some(live) = self.lock().get_mut(cluster) {
-            live.connection.sent_delta_bytes += bytes;
+        if let Some(entry) = self.lock().get_mut(cluster) {
+            entry.connection.sent_delta_bytes += bytes;
         }
     }
 
-    /// Changes what is shown of a source.
     pub fn source(&self, source: &str, change: impl FnOnce(&mut SourceState)) {
         {
             let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
@@ -313,17 +287,14 @@ impl Node {
         self.changed();
     }
 
-    /// Forgets a source of which nothing is left.
     pub fn forget_source(&self, source: &str) {
         self.sources.lock().unwrap_or_else(PoisonError::into_inner).remove(source);
     }
 
-    /// Forgets all sources but some.
     pub fn keep_sources(&self, is_kept: impl Fn(&str) -> bool) {
         self.sources.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| is_kept(name));
     }
 
-    /// Names of all sources of which something is known.
     #[must_use]
     pub fn source_names(&self) -> Vec<String> {
         if let Some(names) = self.others.source_names() {
@@ -332,7 +303,6 @@ impl Node {
         self.sources.lock().unwrap_or_else(PoisonError::into_inner).keys().cloned().collect()
     }
 
-    /// Whether the head of a source is known not to be in the log.
     #[must_use]
     pub fn is_unpublished(&self, source: &str) -> bool {
         self.source_state(source).is_some_and(|state| state.unpublished.is_some())
@@ -340,11 +310,11 @@ impl Node {
 
     fn with(&self, cluster: &str, change: impl FnOnce(&mut Live)) {
         let mut clusters = self.lock();
-        let live = clusters.entry(cluster.to_owned()).or_default();
-        change(live);
-        // While nobody can look at the clusters, so that who looks later finds it.
+        let entry = clusters.entry(cluster.to_owned()).or_default();
+        change(entry);
+        // Increment under the lock, so that `changed_since` cannot miss this change.
         self.changed();
-        live.changed_at = *self.changes.borrow();
+        entry.changed_at = *self.changes.borrow();
     }
 
     fn changed(&self) {
@@ -355,14 +325,14 @@ impl Node {
         self.clusters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether another replica knows more of a cluster: its last session was there.
+    /// Whether the cluster's latest session is on another replica.
     fn is_elsewhere(&self, cluster: &str) -> bool {
-        let here = self.lock().get(cluster).map(|live| live.session);
+        let here = self.lock().get(cluster).map(|entry| entry.session);
         self.others.of(cluster, |_, one| one.session) > here
     }
 
     fn source_state(&self, source: &str) -> Option<SourceState> {
-        // Who leads follows them, and nobody else.
+        // Only the leader polls sources, so its status takes precedence.
         if let Some(state) = self.others.source(source) {
             return Some(state);
         }
@@ -377,8 +347,8 @@ impl Live {
         Remembered { session: self.session, connection: self.connection.clone(), reports: reports.collect() }
     }
 
-    /// Since when it is as a report says: since it was first said, however often a spoke that was
-    /// started again says it anew. A spoke's clock may be wrong, but nothing began later than now.
+    /// Records when a state was first reported, even if a restarted spoke reports it again with a later time. Times in
+    /// the future are clamped, because the spoke's clock may be wrong.
     fn note_since(&mut self, report: &Report, now_unix_millis: u64) {
         let state = (report.variant, report.variables, report.sync, report.health);
         if self.since.get(&report.bundle).is_some_and(|(known, _)| *known == state) {
@@ -392,7 +362,6 @@ impl Live {
     }
 }
 
-/// The wall clock, in milliseconds since 1970.
 #[must_use]
 pub fn unix_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -422,17 +391,17 @@ mod tests {
     }
 
     #[test]
-    fn what_a_spoke_says_anew_after_a_restart_is_so_since_it_was_first_said() {
-        let mut live = Live::default();
+    fn state_keeps_first_reported_time_across_spoke_restarts() {
+        let mut entry = Live::default();
         let mut since = |health, at, now| {
-            live.reports.clear();
-            live.note_since(&report(health, at), now);
-            live.since["main/web"].1
+            entry.reports.clear();
+            entry.note_since(&report(health, at), now);
+            entry.since["main/web"].1
         };
         assert_eq!(since(Health::Healthy, 1000, 5000), 1000);
         assert_eq!(since(Health::Healthy, 6000, 6000), 1000);
         assert_eq!(since(Health::Degraded, 7000, 7000), 7000);
         assert_eq!(since(Health::Healthy, 8000, 8000), 8000);
-        assert_eq!(since(Health::Degraded, 99_000, 9000), 9000, "a clock that is ahead");
+        assert_eq!(since(Health::Degraded, 99_000, 9000), 9000, "the spoke's clock is ahead");
     }
 }

@@ -1,9 +1,9 @@
-//! A bucket of permits that refills with time, and jitter.
+//! A token bucket rate limiter, and random jitter.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Lets through at most so many events a second, with a burst of one second's worth.
+/// Allows `per_sec` events per second, with a burst of one second's worth.
 #[derive(Debug)]
 pub struct Rate {
     per_sec: f64,
@@ -11,13 +11,12 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// A full bucket.
     #[must_use]
     pub fn new(per_sec: u32, now: Instant) -> Self {
         Self { per_sec: f64::from(per_sec), state: Mutex::new((f64::from(per_sec), now)) }
     }
 
-    /// Takes one permit, if there is one now.
+    /// Takes a token if one is available.
     pub fn take(&self, now: Instant) -> bool {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let (level, at) = &mut *state;
@@ -32,7 +31,7 @@ impl Rate {
     }
 }
 
-/// A random number of milliseconds below `max`; zero where the system gives none.
+/// A random number below `max`; zero if the system has no randomness.
 #[must_use]
 pub fn jitter_millis(max: u64) -> u64 {
     let mut bytes = [0; 8];
@@ -42,7 +41,7 @@ pub fn jitter_millis(max: u64) -> u64 {
     u64::from_le_bytes(bytes) % max
 }
 
-/// A wait between a half and one and a half times as long.
+/// A random duration between 0.5 and 1.5 times `wait`.
 #[must_use]
 pub fn jittered(wait: Duration) -> Duration {
     let millis = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
@@ -54,14 +53,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_refills_the_bucket_and_no_more() {
+    fn bucket_refills_up_to_one_second_of_tokens() {
         let start = Instant::now();
         let rate = Rate::new(3, start);
         let taken = |at| (0..10).filter(|_| rate.take(at)).count();
         assert_eq!(taken(start), 3);
         assert_eq!(taken(start + Duration::from_millis(400)), 1);
         assert_eq!(taken(start + Duration::from_secs(60)), 3);
-        // Time that runs backwards gives nothing.
+        // A clock that goes backwards adds no tokens.
         assert_eq!(taken(start), 0);
     }
 }

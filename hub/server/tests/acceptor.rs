@@ -1,5 +1,4 @@
-//! The acceptor over real sockets: silent peers, caps, strangers, and certificates that change
-//! while connections stand.
+//! Tests the TLS acceptor over real sockets: idle clients, connection limits, foreign CAs and certificate renewal.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,7 +19,6 @@ use tokio_rustls::client::TlsStream;
 use tonic::service::Routes;
 
 const HUB: &str = "0123456789abcdef0123456789abcdef";
-/// Long enough for any step of a test that works.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 struct Server {
@@ -74,18 +72,18 @@ async fn connect(connector: &TlsConnector, address: SocketAddr) -> std::io::Resu
     connector.connect(ServerName::try_from("drover-hub").unwrap(), socket).await
 }
 
-/// Whether the server speaks HTTP/2 here: it answers the preface with its settings.
+/// Whether the server answers the HTTP/2 preface with a SETTINGS frame.
 async fn is_served(stream: &mut TlsStream<TcpStream>) -> bool {
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     if stream.write_all(preface).await.is_err() {
         return false;
     }
     let mut head = [0; 9];
-    let read = timeout(PATIENCE, stream.read_exact(&mut head)).await.expect("an answer or an end");
+    let read = timeout(PATIENCE, stream.read_exact(&mut head)).await.expect("a response or EOF");
     read.is_ok() && head[3] == 4
 }
 
-/// Waits until the server has closed a socket.
+/// Waits until the server closes the socket.
 async fn is_closed(mut socket: TcpStream) {
     let mut bytes = [0; 64];
     loop {
@@ -97,7 +95,7 @@ async fn is_closed(mut socket: TcpStream) {
 }
 
 #[tokio::test]
-async fn a_silent_peer_is_closed_and_others_are_served_meanwhile() {
+async fn closes_idle_client_while_serving_others() {
     let limits = Limits { handshake: Duration::from_millis(300), ..Limits::default() };
     let server = server(limits).await;
     let silent = TcpStream::connect(server.address).await.unwrap();
@@ -108,7 +106,7 @@ async fn a_silent_peer_is_closed_and_others_are_served_meanwhile() {
 }
 
 #[tokio::test]
-async fn silent_peers_hold_their_places_no_longer_than_a_handshake_may_take() {
+async fn idle_clients_release_handshake_slots_after_timeout() {
     let limits = Limits { handshake: Duration::from_millis(300), handshakes: 2, ..Limits::default() };
     let server = server(limits).await;
     let mut silent = Vec::new();
@@ -117,20 +115,20 @@ async fn silent_peers_hold_their_places_no_longer_than_a_handshake_may_take() {
     }
     let connector = client(&server.authority, None);
     let late = timeout(PATIENCE, connect(&connector, server.address)).await;
-    assert!(is_served(&mut late.expect("room again").unwrap()).await);
-    assert!(server.metrics.handshakes_failed.get() >= 1, "a silent peer had to go first");
+    assert!(is_served(&mut late.expect("a handshake slot is freed").unwrap()).await);
+    assert!(server.metrics.handshakes_failed.get() >= 1, "an idle client must time out first");
 }
 
 #[tokio::test]
-async fn who_shakes_hands_and_asks_for_nothing_loses_its_place() {
+async fn closes_connections_that_send_no_request() {
     let limits = Limits { handshake: Duration::from_millis(300), ..Limits::default() };
     let server = server(limits).await;
     let connector = client(&server.authority, None);
     let silent = connect(&connector, server.address).await.unwrap();
-    let mut polite = connect(&connector, server.address).await.unwrap();
-    // It speaks HTTP/2, and still asks for nothing.
-    assert!(is_served(&mut polite).await);
-    for mut idle in [silent, polite] {
+    let mut http2 = connect(&connector, server.address).await.unwrap();
+    // This client speaks HTTP/2 but sends no request.
+    assert!(is_served(&mut http2).await);
+    for mut idle in [silent, http2] {
         let mut rest = Vec::new();
         timeout(PATIENCE, idle.read_to_end(&mut rest)).await.expect("the server closes").ok();
     }
@@ -139,18 +137,18 @@ async fn who_shakes_hands_and_asks_for_nothing_loses_its_place() {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, all_gone).await.expect("their places are free");
+    timeout(PATIENCE, all_gone).await.expect("the connections are released");
 }
 
 #[tokio::test]
-async fn above_the_cap_connections_are_closed_at_accept() {
+async fn closes_connections_above_the_limit() {
     let server = server(Limits { connections: 1, ..Limits::default() }).await;
     let connector = client(&server.authority, None);
     let mut first = connect(&connector, server.address).await.unwrap();
     assert!(is_served(&mut first).await);
     is_closed(TcpStream::connect(server.address).await.unwrap()).await;
     assert_eq!(server.metrics.connections_refused.get(), 1);
-    // Its end makes room.
+    // Closing the connection frees its slot.
     drop(first);
     let next = async {
         loop {
@@ -161,32 +159,32 @@ async fn above_the_cap_connections_are_closed_at_accept() {
             }
         }
     };
-    timeout(PATIENCE, next).await.expect("room again");
+    timeout(PATIENCE, next).await.expect("a connection slot is freed");
 }
 
 #[tokio::test]
-async fn strangers_are_told_apart() {
+async fn rejects_foreign_ca() {
     let server = server(Limits::default()).await;
     let (other, _) = Authority::create(HUB, SystemTime::now()).unwrap();
     assert!(
         connect(&client(&other, None), server.address).await.is_err(),
         "a client that trusts another CA refuses this server"
     );
-    // With TLS 1.3 a client hears of its refusal only when it reads.
-    let mut stranger = connect(&client(&server.authority, Some(&other)), server.address).await.unwrap();
-    assert!(!is_served(&mut stranger).await, "a certificate of another CA");
+    // With TLS 1.3, a client learns of the rejection only when it reads.
+    let mut foreign = connect(&client(&server.authority, Some(&other)), server.address).await.unwrap();
+    assert!(!is_served(&mut foreign).await, "a certificate of another CA");
     let mut known = connect(&client(&server.authority, Some(&server.authority)), server.address).await.unwrap();
     assert!(is_served(&mut known).await);
 }
 
 #[tokio::test]
-async fn the_certificate_changes_while_connections_stand() {
+async fn renews_certificate_without_dropping_connections() {
     let server = server(Limits::default()).await;
     let connector = client(&server.authority, None);
     let leaf = |stream: &TlsStream<TcpStream>| stream.get_ref().1.peer_certificates().unwrap()[0].to_vec();
     let mut before = connect(&connector, server.address).await.unwrap();
     server.certificate.renew(&server.authority, &[], SystemTime::now()).unwrap();
-    // A client of its own: a resumed session would show the old one.
+    // Use a new client, because a resumed session would show the old certificate.
     let after = connect(&client(&server.authority, None), server.address).await.unwrap();
     assert_ne!(leaf(&before), leaf(&after));
     assert!(is_served(&mut before).await);
@@ -199,5 +197,5 @@ async fn connections_end_when_the_hub_stops() {
     assert!(is_served(&mut stream).await);
     server.stop.send_replace(true);
     let mut rest = Vec::new();
-    timeout(PATIENCE, stream.read_to_end(&mut rest)).await.expect("an end").ok();
+    timeout(PATIENCE, stream.read_to_end(&mut rest)).await.expect("the server closes").ok();
 }

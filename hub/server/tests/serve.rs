@@ -1,4 +1,4 @@
-//! A hub as spokes and operators meet it, over real TLS.
+//! Tests a hub through its gRPC services, over real TLS.
 
 use crate::common;
 
@@ -53,7 +53,7 @@ fn is_settled(status: &proto_wire::control::StatusResponse, commit: &str) -> boo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_commit_reaches_a_spoke_and_a_restart_sends_nothing_again() {
+async fn delivers_commit_and_resends_nothing_after_restart() {
     let mut world = world().await;
     let commit = common::git(&world.repo(), &["rev-parse", "HEAD"]);
     let mut spoke = world.spoke("a").await;
@@ -64,7 +64,7 @@ async fn a_commit_reaches_a_spoke_and_a_restart_sends_nothing_again() {
     let cluster = &status.clusters[0];
     assert!(cluster.sent_delta_bytes > 0 && cluster.acked_generation == cluster.generation);
 
-    // A second commit costs what differs.
+    // A second commit sends only the changed bodies.
     let next = world.commit(&[("web/web.yaml", &config_map("web", "two"))]);
     let before = spoke.bodies.len();
     spoke.follow(&mut stream, |spoke| spoke.bodies.len() == before + 2).await;
@@ -84,7 +84,7 @@ async fn a_commit_reaches_a_spoke_and_a_restart_sends_nothing_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_service_asks_for_its_own_certificate() {
+async fn each_service_requires_its_own_certificate() {
     let world = world().await;
     let mut spoke = world.spoke("a").await;
     let key = spoke.key.serialize_pem();
@@ -105,7 +105,7 @@ async fn each_service_asks_for_its_own_certificate() {
     spoke.key = KeyPair::from_pem(&key).unwrap();
     assert!(spoke.connect(&world).await.is_err());
 
-    // An operator is no cluster.
+    // An operator's certificate cannot open a sync stream.
     spoke.certificate = world.context.certificate.clone();
     spoke.key = KeyPair::from_pem(&world.context.key).unwrap();
     let refused = spoke.connect(&world).await.err().map(|error| error.code());
@@ -113,7 +113,7 @@ async fn each_service_asks_for_its_own_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_viewer_reads_and_does_not_command() {
+async fn viewer_can_read_but_not_execute() {
     let world = world().await;
     let path = world.temp.path().join("viewer.json");
     let now = SystemTime::now();
@@ -149,7 +149,7 @@ async fn a_token_admits_its_names_once_per_key() {
     wrong.secret = "guess".into();
     assert_eq!(code(world.join(&wrong, "a2", &other).await), Err(Code::PermissionDenied));
 
-    // Renewal proves the enrolled key.
+    // Renewal requires the enrolled key.
     let client = EnrollClient::new(world.channel(None));
     let renew = |key: &KeyPair| {
         let request = RenewRequest { certificate: first.certificates.clone(), csr: csr(key).into() };
@@ -182,7 +182,7 @@ async fn a_revoked_stream_ends_within_a_second() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_newer_stream_takes_over_and_an_old_token_is_a_duplicate() {
+async fn newer_stream_displaces_older_and_stale_token_is_quarantined() {
     let world = world().await;
     let mut spoke = world.spoke("a").await;
     let mut first = spoke.connect(&world).await.unwrap();
@@ -191,7 +191,7 @@ async fn a_newer_stream_takes_over_and_an_old_token_is_a_duplicate() {
     let mut second = spoke.connect(&world).await.unwrap();
     assert_eq!(first.refusal().await, Refusal::Displaced);
     spoke.follow(&mut second, |spoke| spoke.session_token != old).await;
-    // It speaks in the new session, so it has the new token.
+    // A message in the new session confirms that the spoke has the new token.
     let root =
         proto_model::assign::root(&spoke.entries.iter().map(|(name, one)| (name.clone(), one.digest())).collect());
     second.say(&ToHub::Ack { generation: 0, root }).await;
@@ -204,7 +204,7 @@ async fn a_newer_stream_takes_over_and_an_old_token_is_a_duplicate() {
     spoke.session_token = old;
     let mut clone = spoke.connect(&world).await.unwrap();
     assert_eq!(clone.refusal().await, Refusal::DuplicateIdentity);
-    // Nobody is served under the name until an operator says who it is.
+    // The name stays quarantined until an operator replaces the cluster.
     assert_eq!(second.refusal().await, Refusal::DuplicateIdentity);
     let replace = Operator::ReplaceCluster(ReplaceCluster { cluster: "a".into() });
     world.execute("replace", replace).await.unwrap();
@@ -244,7 +244,7 @@ async fn an_emptied_repository_is_held_until_it_is_approved() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_diff_is_asked_of_the_spoke_once_for_all_who_want_it() {
+async fn concurrent_diffs_share_one_spoke_request() {
     let world = world().await;
     let diff = |cluster: &'static str, bundle: &'static str| {
         let mut admin = world.admin();
@@ -261,9 +261,9 @@ async fn a_diff_is_asked_of_the_spoke_once_for_all_who_want_it() {
     let objects = vec![ObjectDiff { object, change: Change::Fields { fields, more: 3 } }];
     let found = BundleDiff { generation: 1, variant: None, objects, same: 2, unseen: 0 };
     let answers = async {
-        let ToSpoke::Ask { id, bundle } = stream.next().await else { panic!("an ask") };
+        let ToSpoke::Ask { id, bundle } = stream.next().await else { panic!("expected a diff request") };
         assert_eq!(bundle, "main/web");
-        // Whoever asks for the same meanwhile is answered with it; an answer to nothing does no harm.
+        // A concurrent request for the same bundle shares the response, and a response with an unknown id is ignored.
         let second = tokio::spawn(diff("a", "main/web"));
         tokio::time::sleep(Duration::from_secs(1)).await;
         stream.say(&ToHub::Answer(Answer { id: id + 7, outcome: Err("not this one".into()) })).await;
@@ -277,34 +277,34 @@ async fn a_diff_is_asked_of_the_spoke_once_for_all_who_want_it() {
     assert_eq!((first.objects[0].fields[0].live.as_deref(), first.objects[0].fields_more), (Some("\"x\""), 3));
 
     let refuses = async {
-        let ToSpoke::Ask { id, .. } = stream.next().await else { panic!("an ask") };
+        let ToSpoke::Ask { id, .. } = stream.next().await else { panic!("expected a diff request") };
         stream.say(&ToHub::Answer(Answer { id, outcome: Err("it may not".into()) })).await;
     };
     let (refused, ()) = tokio::join!(diff("a", "main/web"), refuses);
-    assert!(refused.unwrap_err().message().contains("refuses: it may not"));
-    // One that goes away answers nothing any more, and one that is away is not asked.
-    let goes = async {
-        let ToSpoke::Ask { .. } = stream.next().await else { panic!("an ask") };
+    assert!(refused.unwrap_err().message().contains("refused the diff: it may not"));
+    // A disconnect aborts the request in flight, and later requests fail immediately.
+    let disconnects = async {
+        let ToSpoke::Ask { .. } = stream.next().await else { panic!("expected a diff request") };
         drop(stream);
     };
-    let (gone, ()) = tokio::join!(diff("a", "main/web"), goes);
+    let (gone, ()) = tokio::join!(diff("a", "main/web"), disconnects);
     assert_eq!(gone.unwrap_err().code(), Code::Aborted);
     world.status_until(|status| !status.clusters[0].connected).await;
-    let away = diff("a", "main/web").await.unwrap_err();
-    assert!(away.code() == Code::FailedPrecondition && away.message().contains("not connected"), "{away}");
-    // One from before asks would break its stream over one: it is never sent any.
+    let offline = diff("a", "main/web").await.unwrap_err();
+    assert!(offline.code() == Code::FailedPrecondition && offline.message().contains("not connected"), "{offline}");
+    // A spoke without live diff support is never sent a request, which would break its stream.
     spoke.asks = 0;
     let mut stream = spoke.connect(&world).await.unwrap();
     world.status_until(|status| status.clusters[0].connected).await;
     let old = diff("a", "main/web").await.unwrap_err();
-    assert!(old.code() == Code::FailedPrecondition && old.message().contains("too old to be asked"), "{old}");
+    assert!(old.code() == Code::FailedPrecondition && old.message().contains("too old to support diff"), "{old}");
     world.commit(&[("web/web.yaml", &config_map("web", "two"))]);
     let before = spoke.fence.generation;
     spoke.follow(&mut stream, |spoke| spoke.fence.generation > before).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rewind_waits_for_its_approval() {
+async fn rewind_waits_for_approval() {
     let world = world().await;
     let first = common::git(&world.repo(), &["rev-parse", "HEAD"]);
     let second = world.commit(&[("web/web.yaml", &config_map("web", "two"))]);
@@ -318,9 +318,9 @@ async fn a_rewind_waits_for_its_approval() {
     world.status_until(|status| status.sources[0].commit == first).await;
 }
 
-/// One object under many names: kilobytes in Git, and gigabytes where each is read.
+/// One blob under many paths takes kilobytes in Git, but gigabytes if every path is read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn declarations_of_more_than_fits_are_defects_with_their_files() {
+async fn declarations_over_the_total_limit_are_defects() {
     let world = world().await;
     let spaces = " ".repeat(limits::DECLARATION_BYTES_MAX);
     let paths: Vec<String> =
@@ -328,15 +328,15 @@ async fn declarations_of_more_than_fits_are_defects_with_their_files() {
     let files: Vec<(&str, &str)> = paths.iter().map(|path| (&**path, &*spaces)).collect();
     let commit = world.commit(&files);
     let status = world.status_until(|status| status.sources[0].commit == commit).await;
-    let said: Vec<&str> = status.sources[0].defects.iter().map(|defect| &*defect.file).collect();
-    // Those of the fleet itself are small and come first, so that the last one has no room.
-    assert_eq!(said, [&**paths.last().unwrap()], "{:?}", status.sources[0].defects);
+    let reported: Vec<&str> = status.sources[0].defects.iter().map(|defect| &*defect.file).collect();
+    // The fleet's own declarations are small and are read first, so only the last file exceeds the limit.
+    assert_eq!(reported, [&**paths.last().unwrap()], "{:?}", status.sources[0].defects);
     assert!(status.sources[0].defects[0].message.contains("together"), "{:?}", status.sources[0].defects);
 }
 
-/// Here the history ends before it shows; elsewhere it is too long, or too large.
+/// Uses a shallow history; one that is too long or too large is treated the same way.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_head_whose_history_is_not_known_waits_as_a_rewind() {
+async fn commit_with_unknown_ancestry_is_held_as_rewind() {
     let world = world().await;
     let other = world.temp.path().join("other");
     common::git(&other, &["clone", "-q", &world.repo().to_string_lossy(), "."]);
@@ -381,13 +381,13 @@ async fn reflection_is_for_operators_and_health_for_all() {
     let world = world().await;
     let list = |identity: Option<(&str, &str)>| {
         let mut client = ServerReflectionClient::new(world.channel(identity));
-        let ask = ServerReflectionRequest {
+        let request = ServerReflectionRequest {
             host: String::new(),
             message_request: Some(MessageRequest::ListServices(String::new())),
         };
         async move {
             let mut answers = client
-                .server_reflection_info(tokio_stream::once(ask))
+                .server_reflection_info(tokio_stream::once(request))
                 .await
                 .map_err(|error| error.code())?
                 .into_inner();
@@ -404,13 +404,13 @@ async fn reflection_is_for_operators_and_health_for_all() {
     let services = list(admin).await.unwrap();
     assert!(services.contains(&"drover.control.v1.Control".to_owned()), "{services:?}");
 
-    let ask = HealthCheckRequest { service: "drover.control.v1.Control".into() };
-    let answer = HealthClient::new(world.channel(None)).check(ask).await.unwrap().into_inner();
+    let request = HealthCheckRequest { service: "drover.control.v1.Control".into() };
+    let answer = HealthClient::new(world.channel(None)).check(request).await.unwrap().into_inner();
     assert_eq!(answer.status, 1, "serving");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_older_directory_meets_its_spokes_and_plans_nothing() {
+async fn stale_data_directory_stops_planning() {
     let mut world = world().await;
     let mut spoke = world.spoke("a").await;
     let mut stream = spoke.connect(&world).await.unwrap();
@@ -428,12 +428,13 @@ async fn an_older_directory_meets_its_spokes_and_plans_nothing() {
     spoke.follow(&mut stream, |spoke| spoke.fence.generation > generation).await;
     world.stop().await;
 
-    // The older copy comes back, and Git is where it was when the copy was made.
+    // Restore the old copy, and reset Git to the commit of that time.
     std::fs::remove_dir_all(&hub).unwrap();
     std::fs::rename(&copy, &hub).unwrap();
     common::git(&world.repo(), &["reset", "-q", "--hard", "HEAD~1"]);
     world.boot().await;
-    // The token is newer than any that this directory knows of, but the fence tells what happened.
+    // The session token is newer than any this directory issued, but the fence shows that the hub is the one out of
+    // date.
     let mut stream = spoke.connect(&world).await.unwrap();
     assert_eq!(stream.refusal().await, Refusal::ForeignFence);
     assert!(world.status().await.clusters[0].hold.contains("not connected"), "not quarantined");

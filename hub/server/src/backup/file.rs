@@ -1,4 +1,4 @@
-//! Writes a backup, straight onto the stream that somebody asked for it with.
+//! Writes a backup archive directly to the requesting client's stream.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -16,10 +16,7 @@ use crate::collect;
 use crate::hub::Hub;
 use crate::log::State;
 
-/// Writes a backup of a state of the fleet. Blocking.
-///
-/// # Errors
-/// Bodies are missing here, or `out` takes no more.
+/// Writes a backup of `state` and returns the number of bodies in it. Blocks.
 pub fn write(hub: &Hub, state: &State, out: impl Write) -> Result<usize, Error> {
     let store = hub.bodies.store();
     let missing = collect::missing(state.fleet(), store)?;
@@ -35,10 +32,10 @@ pub fn write(hub: &Hub, state: &State, out: impl Write) -> Result<usize, Error> 
         at_unix_millis: state.fleet().at_unix_millis,
         replicas: hub.replicas.members().iter().map(|member| format!("{:016x}", member.id)).collect(),
     };
-    let failed = |source| Error::Io { what: "the backup was not taken whole".into(), source };
-    let mut packed = zstd::Encoder::new(out, zstd::DEFAULT_COMPRESSION_LEVEL).map_err(failed)?;
-    packed.include_checksum(true).map_err(failed)?;
-    let mut archive = Archive(tar::Builder::new(packed));
+    let failed = |source| Error::Io { what: "cannot write the backup".into(), source };
+    let mut encoder = zstd::Encoder::new(out, zstd::DEFAULT_COMPRESSION_LEVEL).map_err(failed)?;
+    encoder.include_checksum(true).map_err(failed)?;
+    let mut archive = Archive(tar::Builder::new(encoder));
     archive.add(ABOUT, &serde_json::to_vec_pretty(&about).unwrap_or_default()).map_err(failed)?;
     archive.add(AUTHORITY, hub.identity.authority.roots_pem().as_bytes()).map_err(failed)?;
     archive.add(AUTHORITY_KEY, &hub.identity.keys.authority).map_err(failed)?;
@@ -46,7 +43,7 @@ pub fn write(hub: &Hub, state: &State, out: impl Write) -> Result<usize, Error> 
     archive.add(FLEET, &state.fleet().encode()).map_err(failed)?;
     let needed = collect::needed(state.fleet(), store)?;
     for digest in &needed {
-        // What went since the look at all was old enough to be collected: another look names it no more.
+        // A body can be garbage collected while the backup runs. A retry uses a newer state that does not reference it.
         let (Some(kind), Some(body)) = (store.kind(digest)?, store.get(digest)?) else { return Err(Error::Lacks(1)) };
         archive.add(&body_path(kind, digest), &body).map_err(failed)?;
     }
@@ -71,7 +68,7 @@ impl<W: Write> Archive<W> {
     }
 }
 
-/// Writes a backup onto a stream, a part at a time as they are taken.
+/// Streams a backup in chunks, at the pace of the client.
 #[must_use]
 pub fn send(hub: &Arc<Hub>, state: State) -> mpsc::Receiver<Result<BackupPart, Status>> {
     let (out, parts) = mpsc::channel(limits::BACKUP_PARTS_WAITING_MAX);
@@ -79,15 +76,15 @@ pub fn send(hub: &Arc<Hub>, state: State) -> mpsc::Receiver<Result<BackupPart, S
     spawn_blocking(move || {
         let parts = Parts { out: out.clone(), part: Vec::with_capacity(limits::BACKUP_PART_BYTES) };
         match write(&hub, &state, parts) {
-            Ok(bodies) => info!(bodies, entry = state.index, "gave a backup"),
-            // Whoever asked may have gone.
+            Ok(bodies) => info!(bodies, entry = state.index, "sent a backup"),
+            // The client may have disconnected.
             Err(error) => drop(out.blocking_send(Err(Status::unavailable(error.to_string())))),
         }
     });
     parts
 }
 
-/// Gathers what is written into messages.
+/// Buffers writes into stream messages.
 struct Parts {
     out: mpsc::Sender<Result<BackupPart, Status>>,
     part: Vec<u8>,
@@ -95,13 +92,13 @@ struct Parts {
 
 impl Write for Parts {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let room = limits::BACKUP_PART_BYTES - self.part.len();
-        let (now, _) = bytes.split_at(room.min(bytes.len()));
-        self.part.extend_from_slice(now);
+        let free = limits::BACKUP_PART_BYTES - self.part.len();
+        let (chunk, _) = bytes.split_at(free.min(bytes.len()));
+        self.part.extend_from_slice(chunk);
         if self.part.len() == limits::BACKUP_PART_BYTES {
             self.flush()?;
         }
-        Ok(now.len())
+        Ok(chunk.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -110,7 +107,7 @@ impl Write for Parts {
         }
         let next = Vec::with_capacity(limits::BACKUP_PART_BYTES);
         let data = std::mem::replace(&mut self.part, next).into();
-        let gone = |_| io::Error::new(io::ErrorKind::BrokenPipe, "nobody takes it any more");
-        self.out.blocking_send(Ok(BackupPart { data })).map_err(gone)
+        let closed = |_| io::Error::new(io::ErrorKind::BrokenPipe, "the client disconnected");
+        self.out.blocking_send(Ok(BackupPart { data })).map_err(closed)
     }
 }

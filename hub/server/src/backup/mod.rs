@@ -1,14 +1,14 @@
-//! A hub in one file, and hubs that come back: from such a file, or with what one replica had.
+//! Backs up a hub to one file, and rebuilds a hub from a backup or from a single surviving replica.
 //!
-//! The file is a tar archive packed with zstd, so that common tools can look into it:
+//! The file is a zstd-compressed tar archive, so standard tools can inspect it:
 //!
 //! ```text
-//! about.json           what it is, and of when
+//! about.json           format version, hub id and time
 //! ca.pem ca.key        the CA
-//! mac.key              the key of the MACs over fences and session tokens
-//! fleet                Fleet, as a snapshot of the log has it
-//! bodies/KIND/DIGEST   what Fleet names; Secrets are not sealed
-//! end                  how many bodies there were
+//! mac.key              the MAC key for fences and session tokens
+//! fleet                Fleet, encoded as in a Raft snapshot
+//! bodies/KIND/DIGEST   every body that Fleet references; Secrets are not encrypted
+//! end                  the number of bodies
 //! ```
 
 mod file;
@@ -25,7 +25,7 @@ pub use file::{send, write};
 pub use recover::recover;
 pub use restore::restore;
 
-/// The version of the file that this build writes.
+/// The archive format that this build writes.
 const VERSION: u32 = 1;
 const ABOUT: &str = "about.json";
 const AUTHORITY: &str = "ca.pem";
@@ -35,75 +35,55 @@ const FLEET: &str = "fleet";
 const BODIES: &str = "bodies";
 const END: &str = "end";
 
-/// What a backup says of itself.
+/// The content of `about.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct About {
-    /// Version of the file.
     pub version: u32,
-    /// Which hub: 32 hexadecimal digits.
     pub hub_id: String,
-    /// Version of the hub that wrote it.
+    /// The drover-hub version that wrote the backup.
     pub written_by: String,
-    /// The last entry of the log that it contains.
+    /// Index of the last log entry in the backup.
     pub applied_index: u64,
-    /// The wall time of that entry, milliseconds since 1970.
+    /// Time of that entry.
     pub at_unix_millis: u64,
-    /// The replicas that there were, in hexadecimal digits.
+    /// Replica ids, in hexadecimal.
     pub replicas: Vec<String>,
 }
 
-/// Why there is no backup, or no hub from it.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The stream broke, or a file could not be read or written.
     #[error("{what}: {source}")]
-    Io {
-        /// What was done.
-        what: String,
-        /// Why not.
-        source: std::io::Error,
-    },
-    /// The replica lacks what the log names.
-    #[error("this replica lacks {0} bodies that the log names, and fetches them; try again, or ask another")]
+    Io { what: String, source: std::io::Error },
+    #[error("this replica is still fetching {0} bodies that the backup needs; try again, or use another replica")]
     Lacks(usize),
-    /// Bodies could not be read or written.
     #[error(transparent)]
     Store(#[from] hub_store::StoreError),
-    /// The replica has nothing to go on with.
-    #[error("the replica in {} never learnt anything from the others: recover with another one, or restore a backup", .0.display())]
+    #[error("the replica in {} has an empty log; recover from another replica, or restore a backup", .0.display())]
     Empty(PathBuf),
-    /// It is no backup, or not a whole one.
-    #[error("{0}: this is no whole backup; take another one")]
+    #[error("incomplete or corrupt backup: {0}; take a new backup")]
     Broken(String),
-    /// Written by a later version.
-    #[error("the backup was written by a later version (format {0}, this version reads {VERSION}): upgrade drover-hub")]
+    #[error("the backup was written by a newer version (format {0}, this version reads {VERSION}); upgrade drover-hub")]
     TooNew(u32),
-    /// The state in it cannot be read.
     #[error(transparent)]
     Fleet(#[from] hub_core::state::BadFleet),
-    /// The directory or the keys.
     #[error(transparent)]
     Identity(#[from] identity::Error),
-    /// The log could not be made.
     #[error(transparent)]
     Log(#[from] hub_raft::InitError),
-    /// The log that is there could not be read.
     #[error(transparent)]
     Left(#[from] hub_raft::OpenError),
 }
 
-/// A hub that came back.
+/// The result of `restore` or `recover`, printed as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Back {
-    /// Which hub.
     pub hub_id: String,
-    /// The first administrator's new context; absent where the old ones do.
+    /// The first administrator's new context file; `None` if the existing ones stay valid.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub context: Option<PathBuf>,
-    /// The wall time of the state that it has, milliseconds since 1970.
+    /// Time of the restored state.
     pub state_unix_millis: u64,
-    /// Clusters in it.
     pub clusters: usize,
 }
 

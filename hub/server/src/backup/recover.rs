@@ -1,4 +1,4 @@
-//! A hub that goes on with what one of its replicas had: the others are lost, or it was started on an old directory.
+//! Rebuilds a single-replica hub from one replica's directory, after the others were lost or an old copy was started.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -14,19 +14,16 @@ use crate::identity::{self, HubFile};
 use crate::log::Replicated;
 use crate::{collect, node};
 
-/// Makes the replica of a directory the only one of its hub, under a new id. The log of before is kept beside the new one.
-/// After a crash in the middle it can be called again. Blocking.
-///
-/// # Errors
-/// The replica runs, the directory holds none, or a file is damaged.
+/// Makes this directory the hub's only replica, under a new id, and keeps the old log beside the new one. Safe to run
+/// again after a crash. Blocks.
 pub fn recover(dir: &Dir) -> Result<Back, Error> {
     let hub_id = HubFile::load(dir)?.hub_id;
-    let _lock = dir.lock().map_err(io(format!("claim {}", dir.root().display())))?;
+    let _lock = dir.lock().map_err(io(format!("lock {}", dir.root().display())))?;
     let (log, next) = (dir.raft(), dir.root().join("raft.next"));
-    // Without a log here, an attempt was interrupted between its last two steps.
+    // The log is absent if an earlier attempt was interrupted between the two renames.
     if log.exists() {
-        let left = hub_raft::read(&log, Replicated::new(Fleet::new(&hub_id)))?;
-        let fleet = left.machine.into_fleet();
+        let stored = hub_raft::read(&log, Replicated::new(Fleet::new(&hub_id)))?;
+        let fleet = stored.machine.into_fleet();
         if fleet.revision == 0 {
             return Err(Error::Empty(dir.root().to_owned()));
         }
@@ -34,19 +31,19 @@ pub fn recover(dir: &Dir) -> Result<Back, Error> {
         let lost = collect::lost(&fleet, &Store::open(&dir.bodies(), key)?)?;
         let fleet = fleet.without(&lost).recovered(node::unix_millis());
         remove(&next)?;
-        let index = left.index + limits::RECOVERY_ENTRIES_LEFT_OUT;
-        hub_raft::found_with(&next, &fleet.encode(), (fleet.epoch, index), left.replicas)?;
-        let before = aside(dir);
-        fs::rename(&log, &before).map_err(io(format!("set {} aside", log.display())))?;
+        let index = stored.index + limits::RECOVERY_ENTRIES_LEFT_OUT;
+        hub_raft::found_with(&next, &fleet.encode(), (fleet.epoch, index), stored.replicas)?;
+        let old_log = aside(dir);
+        fs::rename(&log, &old_log).map_err(io(format!("move {} aside", log.display())))?;
     }
-    fs::rename(&next, &log).map_err(io(format!("put {} in its place", next.display())))?;
+    fs::rename(&next, &log).map_err(io(format!("move {} into place", next.display())))?;
     sync_dir(dir.root()).map_err(io(format!("write {}", dir.root().display())))?;
     let fleet = hub_raft::read(&log, Replicated::new(Fleet::new(&hub_id)))?.machine.into_fleet();
     let state_unix_millis = fleet.recovery.as_ref().map_or(0, |recovery| recovery.state_unix_millis);
     Ok(Back { hub_id, context: None, state_unix_millis, clusters: fleet.clusters.len() })
 }
 
-/// Where the log of before is kept: no earlier one goes for it.
+/// An unused path for the old log, so that logs from earlier recoveries are kept.
 fn aside(dir: &Dir) -> PathBuf {
     let names = std::iter::once("raft.before".to_owned()).chain((2..).map(|number| format!("raft.before.{number}")));
     let mut paths = names.map(|name| dir.root().join(name));

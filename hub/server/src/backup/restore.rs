@@ -1,4 +1,4 @@
-//! A hub from a backup.
+//! Creates a hub's data directory from a backup.
 
 use std::io::Read;
 use std::path::Path;
@@ -14,11 +14,8 @@ use crate::dir::Dir;
 use crate::identity::{self, Keys};
 use crate::{collect, node};
 
-/// Makes the directory of a hub's only replica from a backup. Everything is durable on return; an interruption leaves a
-/// directory that says so. Blocking.
-///
-/// # Errors
-/// The directory holds something, the backup is not whole, or a file cannot be written.
+/// Creates the directory of a single-replica hub from a backup. Everything is durable on return; an interrupted run
+/// leaves the init marker behind. Blocks.
 pub fn restore(dir: &Dir, advertise: &[String], context: Option<&Path>, backup: impl Read) -> Result<Back, Error> {
     identity::begin(dir, advertise)?;
     let sealing = SealingKey::create(&dir.sealing_key()).map_err(identity::Error::from)?;
@@ -27,9 +24,9 @@ pub fn restore(dir: &Dir, advertise: &[String], context: Option<&Path>, backup: 
     let parts = read(backup, &store)?;
     let about = parts.about;
     let fleet = Fleet::decode(&parts.fleet)?;
-    let lacking = collect::missing(&fleet, &store)?.len();
-    if fleet.hub_id != about.hub_id || lacking > 0 {
-        return Err(Error::Broken(format!("it lacks {lacking} bodies, or is of two hubs")));
+    let missing = collect::missing(&fleet, &store)?.len();
+    if fleet.hub_id != about.hub_id || missing > 0 {
+        return Err(Error::Broken(format!("{missing} bodies are missing, or the hub ids do not match")));
     }
     let replicas = about.replicas.iter().filter_map(|id| u64::from_str_radix(id, 16).ok()).collect();
     let (state_unix_millis, clusters) = (fleet.at_unix_millis, fleet.clusters.len());
@@ -37,12 +34,12 @@ pub fn restore(dir: &Dir, advertise: &[String], context: Option<&Path>, backup: 
     let index = about.applied_index.saturating_add(limits::RECOVERY_ENTRIES_LEFT_OUT);
     hub_raft::found_with(&dir.raft(), &fleet.encode(), (fleet.epoch, index), replicas)?;
     let keys = Keys { authority: parts.authority_key, mac: parts.mac_key };
-    let made = identity::Restored { hub_id: &about.hub_id, roots: &parts.roots, keys: &keys };
-    let context = identity::restore(dir, advertise, &made, &sealing, context, SystemTime::now())?;
+    let restored = identity::Restored { hub_id: &about.hub_id, roots: &parts.roots, keys: &keys };
+    let context = identity::restore(dir, advertise, &restored, &sealing, context, SystemTime::now())?;
     Ok(Back { hub_id: about.hub_id, context: Some(context), state_unix_millis, clusters })
 }
 
-/// What is in a backup beside the bodies.
+/// The content of a backup, except its bodies.
 struct Parts {
     about: About,
     roots: Vec<u8>,
@@ -51,34 +48,34 @@ struct Parts {
     fleet: Vec<u8>,
 }
 
-/// Reads a backup; its bodies go into the store.
+/// Reads a backup and writes its bodies to `store`.
 fn read(backup: impl Read, store: &Store) -> Result<Parts, Error> {
-    let broken = |source: std::io::Error| Error::Broken(source.to_string());
-    let mut archive = tar::Archive::new(zstd::Decoder::new(backup).map_err(broken)?);
+    let corrupt = |source: std::io::Error| Error::Broken(source.to_string());
+    let mut archive = tar::Archive::new(zstd::Decoder::new(backup).map_err(corrupt)?);
     let (mut about, mut rest) = (None, std::collections::BTreeMap::new());
     let mut bodies = Bodies { store, batch: Vec::new(), bytes: 0, count: 0 };
-    for entry in archive.entries().map_err(broken)? {
-        let mut entry = entry.map_err(broken)?;
-        let path = entry.path().map_err(broken)?.to_string_lossy().into_owned();
+    for entry in archive.entries().map_err(corrupt)? {
+        let mut entry = entry.map_err(corrupt)?;
+        let path = entry.path().map_err(corrupt)?.to_string_lossy().into_owned();
         let max = if path == FLEET { limits::BACKUP_FLEET_BYTES_MAX } else { limits::BODY_BYTES_MAX as u64 };
         if entry.size() > max {
             return Err(Error::Broken(format!("{path} is larger than {max} bytes")));
         }
         let mut content = Vec::new();
-        entry.read_to_end(&mut content).map_err(broken)?;
+        entry.read_to_end(&mut content).map_err(corrupt)?;
         match path.strip_prefix(BODIES) {
-            Some(place) => bodies.take(place, content)?,
+            Some(location) => bodies.take(location, content)?,
             None if path == ABOUT => about = Some(read_about(&content)?),
             None => drop(rest.insert(path, Zeroizing::new(content))),
         }
     }
     bodies.store()?;
-    // The checksum over all of it lies behind the archive.
-    std::io::copy(&mut archive.into_inner(), &mut std::io::sink()).map_err(broken)?;
+    // The zstd checksum comes after the end of the tar archive.
+    std::io::copy(&mut archive.into_inner(), &mut std::io::sink()).map_err(corrupt)?;
     let mut part = |name: &str| rest.remove(name).ok_or_else(|| Error::Broken(format!("{name} is missing")));
     let end = part(END)?;
     if *end != bodies.count.to_string().into_bytes() {
-        return Err(Error::Broken(format!("{} bodies are there, not as many as were written", bodies.count)));
+        return Err(Error::Broken(format!("found {} bodies, which is not the recorded count", bodies.count)));
     }
     Ok(Parts {
         about: about.ok_or_else(|| Error::Broken(format!("{ABOUT} is missing")))?,
@@ -94,15 +91,15 @@ fn read_about(content: &[u8]) -> Result<About, Error> {
     struct Version {
         version: u32,
     }
-    let broken = |error: serde_json::Error| Error::Broken(format!("{ABOUT}: {error}"));
-    let Version { version } = serde_json::from_slice(content).map_err(broken)?;
+    let corrupt = |error: serde_json::Error| Error::Broken(format!("{ABOUT}: {error}"));
+    let Version { version } = serde_json::from_slice(content).map_err(corrupt)?;
     if version > VERSION {
         return Err(Error::TooNew(version));
     }
-    serde_json::from_slice(content).map_err(broken)
+    serde_json::from_slice(content).map_err(corrupt)
 }
 
-/// Bodies on their way into the store, many to a write.
+/// Batches body writes to the store.
 struct Bodies<'a> {
     store: &'a Store,
     batch: Vec<(Digest, Kind, Vec<u8>)>,
@@ -111,11 +108,11 @@ struct Bodies<'a> {
 }
 
 impl Bodies<'_> {
-    /// `place` is `/KIND/DIGEST`. The store compares the digest with the body.
-    fn take(&mut self, place: &str, body: Vec<u8>) -> Result<(), Error> {
-        let broken = || Error::Broken(format!("{BODIES}{place} is no body"));
-        let (kind, _) = place.trim_start_matches('/').split_once('/').ok_or_else(broken)?;
-        let kind = kind.parse().ok().and_then(Kind::from_byte).ok_or_else(broken)?;
+    /// `location` is `/KIND/DIGEST`. The digest is computed from the content.
+    fn take(&mut self, location: &str, body: Vec<u8>) -> Result<(), Error> {
+        let corrupt = || Error::Broken(format!("{BODIES}{location} is not a valid body path"));
+        let (kind, _) = location.trim_start_matches('/').split_once('/').ok_or_else(corrupt)?;
+        let kind = kind.parse().ok().and_then(Kind::from_byte).ok_or_else(corrupt)?;
         self.bytes += body.len();
         self.count += 1;
         self.batch.push((Digest::of(&body), kind, body));

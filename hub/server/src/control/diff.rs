@@ -1,4 +1,4 @@
-//! `Diff`: asks the spoke of a cluster how a bundle is live against what is bound.
+//! Serves `Diff`: asks a cluster's spoke to compare a bundle's live objects with the desired state.
 
 use std::time::Duration;
 
@@ -10,23 +10,25 @@ use tonic::Status;
 
 use crate::hub::Hub;
 
-/// Asks the spoke of a cluster, wherever it is attached.
+/// Forwards the request if the spoke is connected to another replica.
 pub(super) async fn diff(hub: &Hub, request: &wire::DiffRequest) -> Result<wire::DiffResponse, Status> {
-    let there =
+    let remote =
         hub.node.others().of(&request.cluster, |replica, one| one.connection.connected.then_some(replica)).flatten();
-    match there.filter(|_| hub.node.stream(&request.cluster).is_none()) {
+    match remote.filter(|_| hub.node.stream(&request.cluster).is_none()) {
         Some(replica) => hub.replicas.ask(replica, request).await,
         None => ask_here(hub, request).await,
     }
 }
 
-/// Asks the spoke of a cluster that is attached to this replica.
+/// Asks a spoke that is connected to this replica.
 pub(crate) async fn ask_here(hub: &Hub, request: &wire::DiffRequest) -> Result<wire::DiffResponse, Status> {
     let wire::DiffRequest { cluster, bundle } = request;
     let state = hub.state();
     let fleet = state.fleet();
     let Some(known) = fleet.clusters.get(cluster) else {
-        return Err(Status::not_found(format!("there is no cluster {cluster:?}; `drover cluster list` shows all")));
+        return Err(Status::not_found(format!(
+            "cluster {cluster:?} not found; list clusters with `drover cluster list`"
+        )));
     };
     let runs = |known: &hub_core::state::Cluster| {
         let bundle = fleet.bundles.get(bundle)?;
@@ -34,28 +36,35 @@ pub(crate) async fn ask_here(hub: &Hub, request: &wire::DiffRequest) -> Result<w
     };
     if runs(known) != Some(true) {
         return Err(Status::not_found(format!(
-            "{cluster} does not run {bundle:?}; `drover explain {cluster}` shows what it runs"
+            "cluster {cluster} does not run bundle {bundle:?}; list its bundles with `drover explain {cluster}`"
         )));
     }
     let Some(stream) = hub.node.stream(cluster) else {
         return Err(Status::failed_precondition(format!(
-            "the spoke of {cluster} is not connected to this hub, so that nobody can look; what it has goes on running, \
-             and `drover explain {cluster}` says since when"
+            "cannot read live objects: the spoke of {cluster} is not connected. Its workloads keep running; \
+                 `drover explain {cluster}` shows when it was last seen"
         )));
     };
     if stream.answers < live_diff::VERSION {
         return Err(Status::failed_precondition(format!(
-            "the spoke of {cluster} is too old to be asked; `drover get clusters` shows its version: put a newer one in its place"
+            "the spoke of {cluster} is too old to support diff; upgrade it (`drover get clusters` shows its \
+                 version)"
         )));
     }
     let Some(answer) = stream.asks.ask(bundle) else {
-        return Err(Status::resource_exhausted(format!("too many others ask the spoke of {cluster}; try again")));
+        return Err(Status::resource_exhausted(format!(
+            "too many diff requests are waiting for the spoke of {cluster}; try again"
+        )));
     };
     stream.changed.notify_one();
     match timeout(Duration::from_secs(limits::ASK_SECS_MAX), answer).await {
         Ok(Ok(Ok(diff))) => Ok(response(&diff)),
-        Ok(Ok(Err(why))) => Err(Status::failed_precondition(format!("the spoke of {cluster} refuses: {why}"))),
-        Ok(Err(_)) => Err(Status::aborted(format!("the spoke of {cluster} went away before it answered; try again"))),
+        Ok(Ok(Err(reason))) => {
+            Err(Status::failed_precondition(format!("the spoke of {cluster} refused the diff: {reason}")))
+        }
+        Ok(Err(_)) => {
+            Err(Status::aborted(format!("the spoke of {cluster} disconnected before it answered; try again")))
+        }
         Err(_) => Err(Status::aborted(format!(
             "the spoke of {cluster} did not answer within {} s; try again",
             limits::ASK_SECS_MAX
@@ -79,8 +88,8 @@ fn object(found: &ObjectDiff) -> wire::ObjectDiff {
     let kind = match &found.change {
         Change::Missing => Kind::Missing,
         Change::Unwanted => Kind::Unwanted,
-        Change::Unknown(why) => {
-            out.message.clone_from(why);
+        Change::Unknown(reason) => {
+            out.message.clone_from(reason);
             Kind::Unknown
         }
         Change::Fields { fields, more } => {

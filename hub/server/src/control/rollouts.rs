@@ -1,4 +1,4 @@
-//! Rollouts, as the wire shows them.
+//! Converts rollout views to their protobuf messages.
 
 use hub_core::source::catalog::spec::OnFailure;
 use hub_core::state::rollout::{Said, Stand, State, title};
@@ -8,9 +8,9 @@ use proto_wire::control::{self, PastRollout, PastWave, Rollout, Wave};
 
 use crate::hub::Hub;
 
-/// The rollouts of some bundles, or of all.
+/// The rollouts of `bundles`, or of all bundles if it is empty.
 pub(super) fn rollouts(hub: &Hub, fleet: &Fleet, bundles: &[String]) -> Vec<Rollout> {
-    let shown = |one: RolloutView| {
+    let convert = |one: RolloutView| {
         let Some(bundle) = fleet.bundles.get(&one.bundle).filter(|_| !bundles.is_empty()) else {
             return rollout(one);
         };
@@ -19,7 +19,7 @@ pub(super) fn rollouts(hub: &Hub, fleet: &Fleet, bundles: &[String]) -> Vec<Roll
         let past = one.past.iter().map(|past| short(past, last_word(&past.state))).collect();
         Rollout { past, record, ..rollout(one) }
     };
-    status::rollouts(fleet, &*hub.node, bundles).into_iter().map(shown).collect()
+    status::rollouts(fleet, &*hub.node, bundles).into_iter().map(convert).collect()
 }
 
 fn rollout(view: RolloutView) -> Rollout {

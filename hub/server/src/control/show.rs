@@ -1,4 +1,4 @@
-//! What `hub_core::status` works out, in the words of the wire.
+//! Serves `Status`, `Explain` and `Get`: converts the views of `hub_core::status` to protobuf messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,37 +47,37 @@ pub(super) fn explain(
     let bundles: Vec<String> = Some(&request.bundle).filter(|name| !name.is_empty()).into_iter().cloned().collect();
     let only = std::slice::from_ref(&request.cluster);
     let found = status::clusters(fleet, &*hub.node, only, &bundles).pop();
-    let (Some(shown), Some(known)) = (found, fleet.clusters.get(&request.cluster)) else {
+    let (Some(view), Some(known)) = (found, fleet.clusters.get(&request.cluster)) else {
         return Err(Status::not_found(format!(
-            "there is no cluster {:?}; `drover cluster list` shows all",
+            "cluster {:?} not found; list clusters with `drover cluster list`",
             request.cluster
         )));
     };
-    if !request.bundle.is_empty() && shown.bundles.is_empty() {
+    if !request.bundle.is_empty() && view.bundles.is_empty() {
         return Err(Status::not_found(format!(
-            "{} neither runs nor should run {:?}; `drover get bundles` shows all, `drover get sources -o json` what is \
-             wrong in Git",
+            "cluster {} does not run bundle {:?} and is not selected by it; list bundles with `drover get \
+                 bundles`, and errors in Git with `drover get sources -o json`",
             request.cluster, request.bundle
         )));
     }
-    let variables = variables(hub, fleet, &request.cluster, known, &shown);
-    let notes = notes(hub, fleet, &shown);
-    Ok(wire::ExplainResponse { applied_index: state.index, cluster: Some(cluster(shown)), variables, notes })
+    let variables = variables(hub, fleet, &request.cluster, known, &view);
+    let notes = notes(hub, fleet, &view);
+    Ok(wire::ExplainResponse { applied_index: state.index, cluster: Some(cluster(view)), variables, notes })
 }
 
 pub(super) fn get(hub: &Hub, state: &State, request: &wire::GetRequest) -> Result<wire::GetResponse, Status> {
     let fleet = state.fleet();
-    let mut answer = wire::GetResponse { applied_index: state.index, ..Default::default() };
+    let mut response = wire::GetResponse { applied_index: state.index, ..Default::default() };
     match &request.what {
         Some(What::Clusters(_)) => {
             let all = status::clusters(fleet, &*hub.node, &[], &[]);
-            answer.clusters = all.into_iter().map(cluster).collect();
+            response.clusters = all.into_iter().map(cluster).collect();
         }
         Some(What::Bundles(_)) => {
-            answer.bundles = status::bundles(fleet, &*hub.node).into_iter().map(summary).collect();
+            response.bundles = status::bundles(fleet, &*hub.node).into_iter().map(summary).collect();
         }
-        Some(What::Sources(_)) => answer.sources = sources(hub, fleet),
-        Some(What::Tokens(_)) => answer.tokens = tokens(fleet),
+        Some(What::Sources(_)) => response.sources = sources(hub, fleet),
+        Some(What::Tokens(_)) => response.tokens = tokens(fleet),
         Some(What::Audit(_)) => {
             let lines = fleet.audit.iter().map(|line| wire::Audit {
                 unix_millis: line.at_unix_millis,
@@ -85,73 +85,73 @@ pub(super) fn get(hub: &Hub, state: &State, request: &wire::GetRequest) -> Resul
                 what: line.what.clone(),
                 why: line.why.clone(),
             });
-            answer.audit = lines.collect();
+            response.audit = lines.collect();
         }
-        Some(What::Replicas(_)) => answer.replicas = replicas(hub, state),
-        Some(What::Rollouts(ask)) => answer.rollouts = super::rollouts::rollouts(hub, fleet, &ask.bundles),
+        Some(What::Replicas(_)) => response.replicas = replicas(hub, state),
+        Some(What::Rollouts(args)) => response.rollouts = super::rollouts::rollouts(hub, fleet, &args.bundles),
         None => {
-            let what = "clusters, bundles, sources, tokens, audit or replicas";
-            return Err(Status::invalid_argument(format!("name what to get: {what}")));
+            let kinds = "clusters, bundles, sources, tokens, audit or replicas";
+            return Err(Status::invalid_argument(format!("a resource type is required: {kinds}")));
         }
     }
-    Ok(answer)
+    Ok(response)
 }
 
 fn replicas(hub: &Hub, state: &State) -> Vec<wire::Replica> {
     let (own_id, leader) = (hub.replicas.own_id(), *hub.replicas.leader().borrow());
-    let shown = |member: Member| {
+    let view = |member: Member| {
         let is_own = member.id == own_id;
-        let heard = hub.node.others().heard(member.id);
+        let progress = hub.node.others().heard(member.id);
         let here = || (state.index, hub.node.attached() as u64);
-        let (applied_index, clusters) = if is_own { here() } else { heard.unwrap_or_default() };
+        let (applied_index, clusters) = if is_own { here() } else { progress.unwrap_or_default() };
         wire::Replica {
             replica: member.id,
             address: member.address,
             votes: member.votes,
             leads: leader == Leader::Other(member.id) || (is_own && hub.replicas.leads()),
-            answers: is_own || heard.is_some(),
+            answers: is_own || progress.is_some(),
             applied_index,
             clusters,
         }
     };
-    hub.replicas.members().into_iter().map(shown).collect()
+    hub.replicas.members().into_iter().map(view).collect()
 }
 
-fn cluster(shown: ClusterView) -> wire::Cluster {
-    let connection = shown.connection.unwrap_or_default();
+fn cluster(view: ClusterView) -> wire::Cluster {
+    let connection = view.connection.unwrap_or_default();
     wire::Cluster {
-        cluster: shown.cluster,
-        connected: shown.connected,
-        generation: shown.generation,
-        bundles: shown.bundles.into_iter().map(bundle).collect(),
-        labels: shown.labels.into_iter().collect(),
-        hold: shown.hold.map(|hold| hold.message).unwrap_or_default(),
+        cluster: view.cluster,
+        connected: view.connected,
+        generation: view.generation,
+        bundles: view.bundles.into_iter().map(bundle).collect(),
+        labels: view.labels.into_iter().collect(),
+        hold: view.hold.map(|hold| hold.message).unwrap_or_default(),
         seen_unix_millis: connection.seen_unix_millis,
         version: connection.version,
-        declared: shown.declared,
-        revoked: shown.revoked,
-        incarnation: shown.incarnation,
+        declared: view.declared,
+        revoked: view.revoked,
+        incarnation: view.incarnation,
         sent_delta_bytes: connection.sent_delta_bytes,
         acked_generation: connection.acked_generation,
-        leaving: shown.leaving,
+        leaving: view.leaving,
     }
 }
 
-fn bundle(shown: BundleView) -> wire::Bundle {
+fn bundle(view: BundleView) -> wire::Bundle {
     let text = |digest: Option<Digest>| digest.map(|one| one.to_string()).unwrap_or_default();
-    let report = shown.report.as_deref();
+    let report = view.report.as_deref();
     let problems = report.into_iter().flat_map(|report| &report.problems);
     wire::Bundle {
-        bundle: shown.bundle,
-        commit: shown.commit.unwrap_or_default(),
-        variant: text(shown.variant),
-        sync: shown.sync.to_string(),
-        health: shown.health.to_string(),
-        drifted: shown.drifted,
-        suspended: shown.suspended,
-        hold: shown.hold.map(hold),
-        objects: shown.objects,
-        since_unix_millis: shown.since_unix_millis.unwrap_or_default(),
+        bundle: view.bundle,
+        commit: view.commit.unwrap_or_default(),
+        variant: text(view.variant),
+        sync: view.sync.to_string(),
+        health: view.health.to_string(),
+        drifted: view.drifted,
+        suspended: view.suspended,
+        hold: view.hold.map(hold),
+        objects: view.objects,
+        since_unix_millis: view.since_unix_millis.unwrap_or_default(),
         problems: problems
             .map(|problem| wire::Problem {
                 object: problem.object.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -160,19 +160,19 @@ fn bundle(shown: BundleView) -> wire::Bundle {
             })
             .collect(),
         problems_more: report.map_or(0, |report| report.problems_more),
-        goal_variant: text(shown.goal_variant),
-        suspensions: shown.suspensions.into_iter().map(suspension).collect(),
+        goal_variant: text(view.goal_variant),
+        suspensions: view.suspensions.into_iter().map(suspension).collect(),
     }
 }
 
-fn suspension(shown: status::Suspended) -> wire::Suspension {
+fn suspension(view: status::Suspended) -> wire::Suspension {
     wire::Suspension {
-        at_hub: shown.at_hub,
-        whole_cluster: shown.whole_cluster,
-        until_unix_millis: shown.until_unix_millis.unwrap_or_default(),
-        by: shown.by,
-        reason: shown.reason,
-        message: shown.message,
+        at_hub: view.at_hub,
+        whole_cluster: view.whole_cluster,
+        until_unix_millis: view.until_unix_millis.unwrap_or_default(),
+        by: view.by,
+        reason: view.reason,
+        message: view.message,
     }
 }
 
@@ -192,19 +192,19 @@ fn hold(hold: Hold) -> wire::Hold {
     }
 }
 
-fn summary(shown: status::BundleSummary) -> wire::BundleSummary {
+fn summary(view: status::BundleSummary) -> wire::BundleSummary {
     let count = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
     wire::BundleSummary {
-        bundle: shown.bundle,
-        commit: shown.commit,
-        clusters: count(shown.clusters),
-        current: count(shown.current),
-        applied: count(shown.applied),
-        healthy: count(shown.healthy),
-        held: count(shown.held),
-        failed: count(shown.failed),
-        held_digest: shown.held_digest.map(|digest| digest.0.to_vec().into()).unwrap_or_default(),
-        path: shown.path,
+        bundle: view.bundle,
+        commit: view.commit,
+        clusters: count(view.clusters),
+        current: count(view.current),
+        applied: count(view.applied),
+        healthy: count(view.healthy),
+        held: count(view.held),
+        failed: count(view.failed),
+        held_digest: view.held_digest.map(|digest| digest.0.to_vec().into()).unwrap_or_default(),
+        path: view.path,
     }
 }
 
@@ -240,7 +240,7 @@ fn sources(hub: &Hub, fleet: &Fleet) -> Vec<wire::Source> {
             fetched_unix_millis: hub.node.fetched_unix_millis(name).unwrap_or_default(),
         }
     });
-    // Those that are declared and not in the log, which has no room for them, say so.
+    // Also list declared sources that could not be added to the log, with their errors.
     let others = hub.node.source_names().into_iter().filter(|name| !fleet.sources.contains_key(name));
     let others = others.filter_map(|source| {
         let error = hub.node.source_error(&source)?;
@@ -254,8 +254,8 @@ fn defect(defect: Defect) -> wire::Defect {
     wire::Defect { file, line, message, bundle: bundle.unwrap_or_default(), note }
 }
 
-/// What was noted on renderings of the bundles that are shown, by the heads of their sources.
-fn notes(hub: &Hub, fleet: &Fleet, shown: &ClusterView) -> Vec<wire::Defect> {
+/// Rendering notes for the bundles in `view`, from the current heads of their sources.
+fn notes(hub: &Hub, fleet: &Fleet, view: &ClusterView) -> Vec<wire::Defect> {
     let head = |name: &str| fleet.sources.get(name)?.head.as_ref();
     let stored: BTreeMap<&str, Defects> =
         fleet.sources.keys().filter_map(|name| Some((&**name, defects(hub, &head(name)?.defects)?))).collect();
@@ -263,15 +263,15 @@ fn notes(hub: &Hub, fleet: &Fleet, shown: &ClusterView) -> Vec<wire::Defect> {
         let stored = one.bundle.split('/').next().and_then(|name| stored.get(name));
         stored.map(|stored| stored.notes_of(&one.bundle)).unwrap_or_default().into_iter().cloned().collect::<Vec<_>>()
     };
-    shown.bundles.iter().flat_map(of_bundle).map(defect).collect()
+    view.bundles.iter().flat_map(of_bundle).map(defect).collect()
 }
 
 fn defects(hub: &Hub, digest: &Digest) -> Option<Defects> {
     serde_json::from_slice(&hub.bodies.get(digest)?).ok()
 }
 
-/// Where each variable comes from that the cluster's bundles bind, and what it stands over.
-fn variables(hub: &Hub, fleet: &Fleet, name: &str, known: &Cluster, shown: &ClusterView) -> Vec<wire::VariableOrigin> {
+/// For each variable that the cluster's bundles use: where its value comes from, and which values it overrides.
+fn variables(hub: &Hub, fleet: &Fleet, name: &str, known: &Cluster, view: &ClusterView) -> Vec<wire::VariableOrigin> {
     let facts = ClusterFacts { number: known.number, name: name.to_owned(), labels: known.labels() };
     let index: Index = [(facts.number, &facts.labels)].into_iter().collect();
     let decode = |source: &Source| Catalog::decode(&hub.bodies.get(&source.head.as_ref()?.catalog)?).ok();
@@ -280,7 +280,7 @@ fn variables(hub: &Hub, fleet: &Fleet, name: &str, known: &Cluster, shown: &Clus
     let others = catalogs.iter().filter(|(name, _)| **name != ROOT).map(|(_, catalog)| catalog);
     let common = Common::of(catalogs.get(ROOT).into_iter().chain(others));
     let mut out = Vec::new();
-    for one in &shown.bundles {
+    for one in &view.bundles {
         let Some(catalog) = one.bundle.split('/').next().and_then(|name| catalogs.get(name)) else {
             continue;
         };
@@ -297,7 +297,7 @@ fn variables(hub: &Hub, fleet: &Fleet, name: &str, known: &Cluster, shown: &Clus
     out
 }
 
-/// The names that a bundle binds; those of `cluster` that its objects use.
+/// The variables that a bundle declares, with `cluster` expanded to the keys that its objects use.
 fn bound_names(item: &Declared<BundleSpec>, table: Option<&Variables>) -> BTreeSet<String> {
     let (own, others): (Vec<&String>, Vec<&String>) = item.spec.variables.keys().partition(|name| *name == CLUSTER);
     let used = table.into_iter().flat_map(|table| table.0.keys());

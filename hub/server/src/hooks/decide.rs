@@ -1,5 +1,6 @@
-//! What becomes of a webhook: who sent it first, and only then what it is about, so that nobody
-//! learns anything here who knows no secret. Pure.
+//! Decides how to respond to a webhook, without I/O.
+//!
+//! The signature is verified before the payload is parsed, so a sender without a secret learns nothing.
 
 use std::collections::BTreeSet;
 
@@ -12,41 +13,36 @@ use super::payload::{self, Event, Push};
 use super::repository::{Repository, follows};
 use super::verify::{Proof, Provider};
 
-/// Characters of a webhook's own words that an answer repeats.
+/// How much of a sender's text a response may echo.
 const WORDS_CHARS: usize = 60;
 
-/// A source that webhooks may be about.
+/// A source that a webhook can trigger.
 #[derive(Debug)]
 pub(super) struct Known {
     pub(super) name: String,
     pub(super) url: String,
     pub(super) reference: String,
-    /// Any of them signs.
+    /// A signature by any of these is accepted.
     pub(super) secrets: Vec<Zeroizing<String>>,
 }
 
-/// What became of a webhook; also a label of metrics.
+/// The result of a webhook; also a metric label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// Sources are looked at now.
+    /// A fetch was triggered.
     Poked,
-    /// The server tried whether anybody listens.
     Ping,
-    /// No source follows what was pushed.
+    /// No source follows the pushed ref.
     Unmatched,
-    /// Nothing was pushed.
+    /// The event is not a push.
     Ignored,
-    /// It proves not who sent it.
+    /// The signature is missing or invalid.
     Refused,
-    /// It is no webhook.
     Invalid,
-    /// It is larger than any may be.
     TooLarge,
-    /// It did not arrive in time.
     TooSlow,
-    /// Too many come at once.
     TooMany,
-    /// No replica leads, and so none reads the sources.
+    /// There is no leader to fetch the sources.
     Leaderless,
 }
 
@@ -64,12 +60,11 @@ impl Outcome {
         Self::Leaderless,
     ];
 
-    /// The one with a name.
     pub(super) fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|one| one.name() == name)
     }
 
-    /// As it stands in answers and metrics.
+    /// The value used in responses and metrics.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -87,12 +82,11 @@ impl Outcome {
     }
 }
 
-/// An answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Answer {
     pub(super) status: StatusCode,
     pub(super) outcome: Outcome,
-    /// Sources to look at.
+    /// The sources to fetch.
     pub(super) sources: Vec<String>,
     pub(super) message: String,
 }
@@ -102,52 +96,57 @@ impl Answer {
         Self { status, outcome, sources: Vec::new(), message: message.into() }
     }
 
-    /// The same words whatever is wrong: a missing signature, a wrong one, or no secret here.
+    /// The same response for a missing signature, a wrong signature and a hub without a secret.
     pub(super) fn refused() -> Self {
-        let message = "the signature is missing, or not by the webhook secret of a source here; give the server and \
-                       the hub the same secret";
+        let message = "the signature is missing or does not match the webhook secret of any source; configure the same \
+             secret on the Git server and the hub";
         Self::new(StatusCode::UNAUTHORIZED, Outcome::Refused, message)
     }
 
-    /// One line.
+    /// The response body: one line of JSON.
     pub(super) fn text(&self) -> String {
         let Self { outcome, sources, message, .. } = self;
         format!("{}\n", json!({"outcome": outcome.name(), "sources": sources, "message": message}))
     }
 }
 
-/// Decides. A secret speaks for the sources that have it, and no others.
+/// A secret authorizes only the sources that are configured with it.
 pub(super) fn decide(provider: Provider, headers: &HeaderMap, body: &[u8], known: &[Known]) -> Answer {
     let Some(proof) = Proof::of(provider, headers) else { return Answer::refused() };
-    // Each is tried once, however many sources share it: that costs as much as the body is long.
+    // Try each distinct secret once: every attempt hashes the whole body.
     let secrets: BTreeSet<&str> = known.iter().flat_map(|one| &one.secrets).map(|secret| secret.as_str()).collect();
-    let good: BTreeSet<&str> = secrets.into_iter().filter(|secret| proof.is_good(secret, body)).collect();
-    let is_good = |one: &&Known| one.secrets.iter().any(|secret| good.contains(secret.as_str()));
-    let vouched: Vec<&Known> = known.iter().filter(is_good).collect();
-    if vouched.is_empty() {
+    let valid: BTreeSet<&str> = secrets.into_iter().filter(|secret| proof.is_good(secret, body)).collect();
+    let is_authorized = |one: &&Known| one.secrets.iter().any(|secret| valid.contains(secret.as_str()));
+    let authorized: Vec<&Known> = known.iter().filter(is_authorized).collect();
+    if authorized.is_empty() {
         return Answer::refused();
     }
     match payload::read(provider, headers, body) {
         Err(message) => Answer::new(StatusCode::BAD_REQUEST, Outcome::Invalid, message),
-        Ok(Event::Ping) => Answer::new(StatusCode::OK, Outcome::Ping, "the signature is good; pushes will be seen"),
+        Ok(Event::Ping) => {
+            Answer::new(StatusCode::OK, Outcome::Ping, "the signature is valid; push events will trigger a fetch")
+        }
         Ok(Event::Other(kind)) => {
-            let message = format!("{} changes no ref; send pushes alone", shown(&kind));
+            let message = format!("ignored event {}; only push events are needed", shown(&kind));
             Answer::new(StatusCode::ACCEPTED, Outcome::Ignored, message)
         }
-        Ok(Event::Push(push)) => pushed(&push, &vouched),
+        Ok(Event::Push(push)) => pushed(&push, &authorized),
     }
 }
 
-fn pushed(push: &Push, vouched: &[&Known]) -> Answer {
+fn pushed(push: &Push, authorized: &[&Known]) -> Answer {
     let of_repository = |one: &&&Known| Repository::of(&one.url).is_some_and(|url| push.repositories.contains(&url));
-    let same: Vec<_> = vouched.iter().filter(of_repository).collect();
+    let same: Vec<_> = authorized.iter().filter(of_repository).collect();
     let branch = push.default_branch.as_deref();
     let is_followed = |one: &Known| push.refs.iter().any(|pushed| follows(&one.reference, pushed, branch));
     let sources: Vec<String> = same.iter().filter(|one| is_followed(one)).map(|one| one.name.clone()).collect();
     let message = match (same.is_empty(), sources.is_empty()) {
-        (true, _) => "no source with this secret reads that repository; compare its url with what the server calls it",
+        (true, _) => {
+            "no source with this secret uses that repository; compare the source's url with the repository's \
+             clone URL"
+        }
         (false, true) => "no source follows that ref",
-        (false, false) => "the sources are looked at now",
+        (false, false) => "fetch triggered",
     };
     let outcome = if sources.is_empty() { Outcome::Unmatched } else { Outcome::Poked };
     Answer { sources, ..Answer::new(StatusCode::ACCEPTED, outcome, message) }
@@ -189,7 +188,7 @@ mod tests {
         r#"{"ref": "refs/heads/main", "repository": {"clone_url": "https://GIT.example.com/acme/fleet.git"}}"#;
 
     #[test]
-    fn exactly_the_sources_of_the_ref_whose_secret_it_is_are_poked() {
+    fn triggers_only_sources_with_matching_ref_and_secret() {
         assert_eq!(push("root", "push", MAIN).sources, ["main"]);
         assert_eq!(push("team", "push", MAIN).sources, ["team"]);
         let next = MAIN.replace("heads/main", "heads/next");
@@ -201,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn forged_webhooks_learn_nothing() {
+    fn invalid_signatures_all_get_the_same_response() {
         let other = MAIN.replace("acme", "else");
         for (event, body) in [("push", MAIN), ("push", &*other), ("push", "{"), ("ping", "{}"), ("issues", "{}")] {
             assert_eq!(push("guess", event, body), Answer::refused(), "{event}");
@@ -209,7 +208,7 @@ mod tests {
         }
         let unsigned = decide(Provider::Github, &HeaderMap::new(), MAIN.as_bytes(), &sources());
         assert_eq!(unsigned, Answer::refused());
-        // No secret at all admits nobody, not even those who sign with nothing.
+        // An empty secret never matches, not even a signature made with an empty key.
         let mut bare = sources();
         bare.iter_mut().for_each(|one| one.secrets = vec![String::new().into()]);
         let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b""), MAIN.as_bytes());
@@ -219,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn every_answer_is_one_line_of_json() {
+    fn response_is_one_line_of_json() {
         for (event, body, status, outcome) in [
             ("ping", "{}", 200, "ping"),
             ("push", MAIN, 202, "poked"),

@@ -1,5 +1,4 @@
-//! Webhooks at the leader, which alone follows sources: those that reach another replica are brought there, and its
-//! answer back.
+//! Handles webhooks on the leader, the only replica that fetches sources. Other replicas forward them to it.
 
 use bytes::Bytes;
 use hyper::header::{HeaderName, HeaderValue};
@@ -17,59 +16,59 @@ use super::verify::Provider;
 use crate::hub::Hub;
 use crate::source::Followed;
 
-/// Room for deciding: each secret of each source is tried on the whole body.
+/// Limits concurrent verifications: each one hashes the whole body once per secret.
 static DECIDING: Semaphore = Semaphore::const_new(limits::HOOKS_DECIDED_AT_ONCE_MAX);
 
-/// Decides, and has the sources looked at that a webhook is about. `room` is what its body takes.
+/// Verifies a webhook and triggers the matching sources. `memory` is the permit for a large body.
 pub(super) async fn look(
     hub: &Hub,
     provider: Provider,
     headers: HeaderMap,
     body: Bytes,
-    room: Option<OwnedSemaphorePermit>,
+    memory: Option<OwnedSemaphorePermit>,
 ) -> Answer {
     let followed = hub.pokes.all();
-    // It is never closed.
-    let turn = DECIDING.acquire().await.ok();
+    // The semaphore is never closed.
+    let permit = DECIDING.acquire().await.ok();
     let decided = spawn_blocking(move || {
-        // Held by the work itself, which goes on when the connection has ended.
-        let _held = (room, turn);
+        // The blocking task holds the permits, because it outlives a closed connection.
+        let _held = (memory, permit);
         let known: Vec<Known> = followed.iter().map(|one| known(one)).collect();
         let answer = decide(provider, &headers, &body, &known);
         followed.iter().filter(|one| answer.sources.contains(&one.name)).for_each(|one| one.poke());
         answer
     });
     decided.await.unwrap_or_else(|_| {
-        error!("looking at a webhook panicked: this is a defect of drover-hub");
-        Answer::new(StatusCode::INTERNAL_SERVER_ERROR, Outcome::Invalid, "a defect of drover-hub; see its log")
+        error!("handling a webhook panicked; this is a bug in drover-hub");
+        Answer::new(StatusCode::INTERNAL_SERVER_ERROR, Outcome::Invalid, "internal error; see the hub's log")
     })
 }
 
-/// Has the leader decide. Everything goes there as it came: what it proves is looked at there alone.
+/// Forwards a webhook unchanged to the leader, which verifies it.
 pub(super) async fn ask(hub: &Hub, provider: Provider, headers: &HeaderMap, body: Bytes) -> Answer {
     let text = |name: &HeaderName| Some((name.to_string(), headers.get(name)?.to_str().ok()?.to_owned()));
     let headers = headers.keys().filter_map(text).collect();
     let request = HookRequest { provider: provider.name().to_owned(), headers, body };
-    let answered = hub.replicas.hook(request).await;
-    answered.as_ref().ok().and_then(read).unwrap_or_else(|| {
-        debug!(reason = answered.err().map(|status| status.message().to_owned()), "a webhook found no leader");
-        let message = "no replica of the hub leads at the moment; send it again, or wait for the poll";
+    let response = hub.replicas.hook(request).await;
+    response.as_ref().ok().and_then(read).unwrap_or_else(|| {
+        debug!(
+            reason = response.err().map(|status| status.message().to_owned()),
+            "cannot forward a webhook to the leader"
+        );
+        let message = "the hub has no leader; redeliver the webhook, or wait for the next poll";
         Answer::new(StatusCode::SERVICE_UNAVAILABLE, Outcome::Leaderless, message)
     })
 }
 
-/// Takes a webhook that reached another replica.
-///
-/// # Errors
-/// It is none.
+/// Handles a webhook that another replica forwarded.
 pub async fn brought(hub: &Hub, request: HookRequest) -> Result<HookResponse, Status> {
-    let bad = |what: &str| Status::invalid_argument(format!("a webhook of another replica has {what}"));
-    let provider = Provider::of(&request.provider).ok_or_else(|| bad("a server that this version does not know"))?;
+    let bad = |what: &str| Status::invalid_argument(format!("forwarded webhook has {what}"));
+    let provider = Provider::of(&request.provider).ok_or_else(|| bad("an unknown provider"))?;
     let header = |(name, value): (&String, &String)| {
         Some((HeaderName::try_from(name).ok()?, HeaderValue::try_from(value).ok()?))
     };
     let headers: Option<HeaderMap> = request.headers.iter().map(header).collect();
-    let headers = headers.ok_or_else(|| bad("headers that are none"))?;
+    let headers = headers.ok_or_else(|| bad("invalid headers"))?;
     let Answer { status, outcome, sources, message } = look(hub, provider, headers, request.body, None).await;
     Ok(HookResponse { status: u32::from(status.as_u16()), outcome: outcome.name().to_owned(), sources, message })
 }
@@ -80,15 +79,15 @@ fn read(response: &HookResponse) -> Option<Answer> {
     Some(Answer { sources: response.sources.clone(), ..answer })
 }
 
-/// A source with the secrets that lie in its file now.
+/// Reads the source's current webhook secrets.
 fn known(followed: &Followed) -> Known {
     let secrets = followed.hook_secret.as_deref().map_or_else(Vec::new, |path| {
         let read = secret::read(path);
-        // Said once, and not for each request of a stranger.
-        let is_news = followed.found(read.is_ok());
+        // Log only when the state changes, so that unauthenticated requests cannot flood the log.
+        let changed = followed.found(read.is_ok());
         read.unwrap_or_else(|error| {
-            if is_news {
-                warn!(source = followed.name, path = %path.display(), %error, "the webhook secret cannot be read");
+            if changed {
+                warn!(source = followed.name, path = %path.display(), %error, "cannot read the webhook secret");
             }
             Vec::new()
         })

@@ -1,9 +1,8 @@
-//! Webhooks: a Git server says that something was pushed, and the sources that follow it are
-//! looked at without waiting for their poll.
+//! Accepts push webhooks from Git servers and fetches the matching sources without waiting for the next poll.
 //!
-//! **Invariant:** a webhook does nothing but that. What it says is never read as what lies in Git,
-//! so one that is sent twice, late, or by somebody who stole it costs a fetch at most, and those
-//! are spaced (`limits::HOOK_FETCH_MILLIS_MIN`).
+//! **Invariant:** a webhook is authenticated before its payload is parsed, and only triggers a fetch. The payload is
+//! never taken as Git content, so a duplicate, late or replayed webhook costs at most one fetch, and fetches are
+//! rate-limited (`limits::HOOK_FETCH_MILLIS_MIN`).
 
 mod decide;
 mod leader;
@@ -44,34 +43,30 @@ pub use leader::brought;
 pub use tls::Files;
 pub use verify::Provider;
 
-/// Where webhooks are sent, before the name of the server.
+/// The path prefix before the provider's name.
 const PREFIX: &str = "/hooks/";
 
-/// What serves webhooks.
 struct Hooks {
     hub: Arc<Hub>,
     rate: Rate,
-    /// Room for bodies that are large, until what they are about is decided.
+    /// Limits how many large bodies are in memory.
     large: Arc<Semaphore>,
     tls: Option<TlsAcceptor>,
 }
 
-/// Serves webhooks on an address until the hub stops; says which address it became. Plain HTTP
-/// without `tls`: for a proxy in front.
-///
-/// # Errors
-/// The address cannot be listened on, or the certificate cannot be read.
+/// Serves webhooks until the hub stops, and returns the bound address. Without `tls` it serves plain HTTP, for use
+/// behind a proxy.
 pub async fn serve(hub: Arc<Hub>, address: SocketAddr, tls: Option<Files>) -> anyhow::Result<SocketAddr> {
     let listener = TcpListener::bind(address).await.with_context(|| format!("serve webhooks on {address}"))?;
     let bound = listener.local_addr()?;
     let tls = match tls {
         Some(files) => {
-            let shown = spawn_blocking(move || tls::Shown::load(files)).await.context("read a certificate")??;
-            let config = shown.config()?;
+            let certificate = spawn_blocking(move || tls::Shown::load(files)).await.context("read a certificate")??;
+            let config = certificate.config()?;
             let mut stop = hub.stop.clone();
             tokio::spawn(async move {
                 tokio::select! {
-                    () = shown.keep_fresh() => {}
+                    () = certificate.keep_fresh() => {}
                     _ = stop.wait_for(|stop| *stop) => {}
                 }
             });
@@ -88,7 +83,7 @@ pub async fn serve(hub: Arc<Hub>, address: SocketAddr, tls: Option<Files>) -> an
 }
 
 async fn accept(hooks: Arc<Hooks>, listener: TcpListener) {
-    let room = Arc::new(Semaphore::new(limits::HOOK_CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(limits::HOOK_CONNECTIONS_MAX));
     let mut stop = hooks.hub.stop.clone();
     loop {
         let accepted = tokio::select! {
@@ -98,13 +93,13 @@ async fn accept(hooks: Arc<Hooks>, listener: TcpListener) {
         let socket = match accepted {
             Ok((socket, _)) => socket,
             Err(error) => {
-                // Out of file descriptors: what is open ends in a while.
-                warn!(%error, "a connection for webhooks was not accepted");
+                // Probably out of file descriptors; wait for open connections to close.
+                warn!(%error, "cannot accept a webhook connection");
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             }
         };
-        let Ok(permit) = Arc::clone(&room).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             hooks.count(None, Outcome::TooMany);
             continue;
         };
@@ -112,7 +107,7 @@ async fn accept(hooks: Arc<Hooks>, listener: TcpListener) {
         tokio::spawn(async move {
             let limit = Duration::from_secs(limits::HOOK_SECS_MAX);
             if timeout(limit, connection(hooks, socket)).await.is_err() {
-                debug!("a connection for webhooks took too long");
+                debug!("webhook connection timed out");
             }
             drop(permit);
         });
@@ -123,7 +118,7 @@ async fn connection(hooks: Arc<Hooks>, socket: TcpStream) {
     match hooks.tls.clone() {
         Some(acceptor) => match acceptor.accept(socket).await {
             Ok(stream) => http(hooks, stream).await,
-            Err(error) => debug!(%error, "a handshake for webhooks failed"),
+            Err(error) => debug!(%error, "webhook TLS handshake failed"),
         },
         None => http(hooks, socket).await,
     }
@@ -140,7 +135,7 @@ async fn http(hooks: Arc<Hooks>, stream: impl AsyncRead + AsyncWrite + Unpin) {
         .max_buf_size(limits::HOOK_HEADER_BYTES_MAX)
         .keep_alive(false);
     if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
-        debug!(%error, "a connection for webhooks ended");
+        debug!(%error, "webhook connection failed");
     }
 }
 
@@ -167,12 +162,12 @@ impl Hooks {
         let answer = match provider {
             Some(provider) => self.hook(provider, request).await.unwrap_or_else(|refusal| refusal),
             None => {
-                let message = "webhooks are taken at /hooks/github, /hooks/gitlab and /hooks/gitea";
+                let message = "unknown path; use /hooks/github, /hooks/gitlab or /hooks/gitea";
                 Answer::new(StatusCode::NOT_FOUND, Outcome::Invalid, message)
             }
         };
         self.count(provider, answer.outcome);
-        debug!(?provider, outcome = answer.outcome.name(), "a webhook");
+        debug!(?provider, outcome = answer.outcome.name(), "received a webhook");
         answer
     }
 
@@ -180,38 +175,39 @@ impl Hooks {
         self.hub.metrics.hook(provider.map_or("none", Provider::name), outcome.name());
     }
 
-    /// `Err` is an answer, too: what needs no look at the body.
+    /// `Err` is the response to a request that was rejected before verification.
     async fn hook(&self, provider: Provider, request: Request<Incoming>) -> Result<Answer, Answer> {
         if request.method() != Method::POST {
-            let message = "webhooks are sent with POST";
+            let message = "webhooks must use POST";
             return Err(Answer::new(StatusCode::METHOD_NOT_ALLOWED, Outcome::Invalid, message));
         }
         if is_form(request.headers()) {
-            let message = "the body is a form; let the server send application/json";
+            let message = "form-encoded bodies are not supported; set the webhook's content type to application/json";
             return Err(Answer::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, Outcome::Invalid, message));
         }
-        // Without anything that can be a signature the body is not even read.
+        // Do not read the body of a request without a signature header.
         if Proof::of(provider, request.headers()).is_none() {
             return Err(Answer::refused());
         }
-        // Only what may be genuine counts, so that no junk keeps genuine ones out.
+        // Only requests with a signature count against the rate limit, so that junk traffic does not block real
+        // webhooks.
         if !self.rate.take(Instant::now()) {
-            let message = "too many webhooks come at once; send it again";
+            let message = "too many webhooks; try again";
             return Err(Answer::new(StatusCode::TOO_MANY_REQUESTS, Outcome::TooMany, message));
         }
         let (head, body) = request.into_parts();
         let limit = Duration::from_secs(limits::HOOK_BODY_SECS_MAX);
-        let (body, room) = timeout(limit, self.read(body)).await.map_err(|_| {
+        let (body, permits) = timeout(limit, self.read(body)).await.map_err(|_| {
             let message = format!("the body did not arrive within {} seconds", limits::HOOK_BODY_SECS_MAX);
             Answer::new(StatusCode::REQUEST_TIMEOUT, Outcome::TooSlow, message)
         })??;
         if self.hub.replicas.leads() {
-            return Ok(leader::look(&self.hub, provider, head.headers, body.freeze(), room).await);
+            return Ok(leader::look(&self.hub, provider, head.headers, body.freeze(), permits).await);
         }
         Ok(leader::ask(&self.hub, provider, &head.headers, body.freeze()).await)
     }
 
-    /// The body, and for a large one the room that it takes.
+    /// Reads the body. A large one comes with its memory permit.
     async fn read(&self, mut body: Incoming) -> Result<(BytesMut, Option<OwnedSemaphorePermit>), Answer> {
         let too_large = || {
             let message = format!("the body is larger than {} bytes", limits::HOOK_BYTES_MAX);
@@ -220,24 +216,23 @@ impl Hooks {
         if body.size_hint().lower() > limits::HOOK_BYTES_MAX as u64 {
             return Err(too_large());
         }
-        let (mut read, mut room) = (BytesMut::new(), None);
+        let (mut read, mut permits) = (BytesMut::new(), None);
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|_| {
-                Answer::new(StatusCode::BAD_REQUEST, Outcome::Invalid, "the body ended before all of it was there")
-            })?;
+            let frame =
+                frame.map_err(|_| Answer::new(StatusCode::BAD_REQUEST, Outcome::Invalid, "the body is truncated"))?;
             let Some(data) = frame.data_ref() else { continue };
             if read.len() + data.len() > limits::HOOK_BYTES_MAX {
                 return Err(too_large());
             }
             read.extend_from_slice(data);
-            if read.len() > limits::HOOK_SMALL_BYTES_MAX && room.is_none() {
-                room = Some(Arc::clone(&self.large).try_acquire_owned().map_err(|_| {
-                    let message = "other large webhooks are being read; send it again";
+            if read.len() > limits::HOOK_SMALL_BYTES_MAX && permits.is_none() {
+                permits = Some(Arc::clone(&self.large).try_acquire_owned().map_err(|_| {
+                    let message = "too many large webhooks are in progress; try again";
                     Answer::new(StatusCode::SERVICE_UNAVAILABLE, Outcome::TooMany, message)
                 })?);
             }
         }
-        Ok((read, room))
+        Ok((read, permits))
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a webhook says happened. Pure; what is not needed is not looked at.
+//! Parses the repository and refs out of a webhook payload, without I/O.
 
 use hyper::HeaderMap;
 use serde::Deserialize;
@@ -6,25 +6,20 @@ use serde::Deserialize;
 use super::repository::Repository;
 use super::verify::Provider;
 
-/// What happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Event {
-    /// The server tries whether anybody listens.
     Ping,
-    /// Refs of a repository changed.
     Push(Push),
-    /// Something that changes no ref.
+    /// An event that changes no ref.
     Other(String),
 }
 
-/// Refs of a repository changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Push {
-    /// All names of the repository.
+    /// The repository under each of its URLs.
     pub(super) repositories: Vec<Repository>,
-    /// Full names below `refs/`.
+    /// Full ref names, starting with `refs/`.
     pub(super) refs: Vec<String>,
-    /// Its default branch, where it is told.
     pub(super) default_branch: Option<String>,
 }
 
@@ -32,10 +27,10 @@ pub(super) struct Push {
 struct Payload {
     #[serde(default, rename = "ref")]
     reference: Option<String>,
-    /// GitHub and Gitea, of refs that come and go: `branch` or `tag`.
+    /// `branch` or `tag`, in create and delete events of GitHub and Gitea.
     #[serde(default)]
     ref_type: Option<String>,
-    /// GitLab's system hooks, of several refs at once.
+    /// Set by GitLab system hooks, which report several refs at once.
     #[serde(default)]
     refs: Vec<String>,
     #[serde(default)]
@@ -48,7 +43,7 @@ struct Payload {
     project: Names,
 }
 
-/// What the servers call a repository's URLs.
+/// The fields in which the providers send a repository's URLs.
 #[derive(Default, Deserialize)]
 struct Names {
     #[serde(default)]
@@ -87,35 +82,32 @@ impl Names {
     }
 }
 
-/// Reads a webhook of which the sender is known.
-///
-/// # Errors
-/// What is wrong with it, in words that carry nothing of it.
+/// Parses an authenticated webhook. Error messages never contain payload content.
 pub(super) fn read(provider: Provider, headers: &HeaderMap, body: &[u8]) -> Result<Event, String> {
     let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned);
-    let named = match provider {
+    let event_header = match provider {
         Provider::Github => header("x-github-event"),
         Provider::Gitea => header("x-gitea-event").or_else(|| header("x-forgejo-event")),
         Provider::Gitlab => None,
     };
-    if named.as_deref() == Some("ping") {
+    if event_header.as_deref() == Some("ping") {
         return Ok(Event::Ping);
     }
     let payload: Payload = serde_json::from_slice(body).map_err(|error| {
         let (line, column) = (error.line(), error.column());
-        format!("the body is no JSON that a push has (line {line}, column {column})")
+        format!("invalid JSON for a push event (line {line}, column {column})")
     })?;
     let kind = match provider {
         Provider::Gitlab => payload.object_kind.clone().or_else(|| payload.event_name.clone()),
-        Provider::Github | Provider::Gitea => named,
+        Provider::Github | Provider::Gitea => event_header,
     };
-    let kind = kind.ok_or("it does not say what happened: the header or field with its event is missing")?;
+    let kind = kind.ok_or("the event type is missing from the headers and the body")?;
     let refs = match (kind.as_str(), payload.ref_type.as_deref(), payload.reference) {
         ("push" | "tag_push", _, Some(full)) => vec![full],
         ("create" | "delete", Some("branch"), Some(name)) => vec![format!("refs/heads/{name}")],
         ("create" | "delete", Some("tag"), Some(name)) => vec![format!("refs/tags/{name}")],
         ("repository_update", ..) => payload.refs,
-        ("push" | "tag_push" | "create" | "delete", ..) => return Err("a push without its ref".into()),
+        ("push" | "tag_push" | "create" | "delete", ..) => return Err("the push event has no ref".into()),
         _ => return Ok(Event::Other(kind)),
     };
     let names = [&payload.repository, &payload.project];
@@ -124,7 +116,7 @@ pub(super) fn read(provider: Provider, headers: &HeaderMap, body: &[u8]) -> Resu
     repositories.sort();
     repositories.dedup();
     if repositories.is_empty() {
-        return Err("a push without a URL of its repository".into());
+        return Err("the push event has no repository URL".into());
     }
     let default_branch = payload.repository.default_branch.or(payload.project.default_branch);
     Ok(Event::Push(Push { repositories, refs, default_branch }))
@@ -147,21 +139,23 @@ mod tests {
     }
 
     fn push(event: Event) -> Push {
-        let Event::Push(push) = event else { panic!("another event: {event:?}") };
+        let Event::Push(push) = event else { panic!("unexpected event: {event:?}") };
         push
     }
 
     #[test]
-    fn pushes_of_every_server() {
-        let hub = r#"{"ref": "refs/heads/main", "after": "b0", "commits": [{"id": "b0"}], "repository": {
+    fn parses_pushes_of_every_provider() {
+        let github = r#"{"ref": "refs/heads/main", "after": "b0", "commits": [{"id": "b0"}], "repository": {
             "id": 1, "clone_url": "https://h/a/b.git", "ssh_url": "git@h:a/b.git", "html_url": "https://h/a/b",
             "url": "https://api.h/repos/a/b", "default_branch": "main"}}"#;
-        let lab = r#"{"object_kind": "push", "event_name": "push", "ref": "refs/heads/main",
+        let gitlab = r#"{"object_kind": "push", "event_name": "push", "ref": "refs/heads/main",
             "project": {"git_http_url": "https://h/a/b.git", "git_ssh_url": "git@h:a/b.git", "default_branch": "main"},
             "repository": {"url": "git@h:a/b.git", "git_http_url": "https://h/a/b.git"}}"#;
-        for (provider, name, body) in
-            [(Provider::Github, "push", hub), (Provider::Gitea, "push", hub), (Provider::Gitlab, "Push Hook", lab)]
-        {
+        for (provider, name, body) in [
+            (Provider::Github, "push", github),
+            (Provider::Gitea, "push", github),
+            (Provider::Gitlab, "Push Hook", gitlab),
+        ] {
             let found = push(event(provider, name, body).unwrap());
             assert_eq!(found.repositories, [Repository::of("https://h/a/b").unwrap()]);
             assert_eq!(found.refs, ["refs/heads/main"]);
@@ -170,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn tags_and_system_hooks() {
+    fn parses_tags_and_system_hooks() {
         let tag = r#"{"ref": "v1", "ref_type": "tag", "repository": {"clone_url": "https://h/a/b"}}"#;
         assert_eq!(push(event(Provider::Gitea, "create", tag).unwrap()).refs, ["refs/tags/v1"]);
         let tag = r#"{"object_kind": "tag_push", "ref": "refs/tags/v1", "project": {"web_url": "https://h/a/b"}}"#;
@@ -181,18 +175,18 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_no_ref_and_what_is_none() {
+    fn recognizes_other_events_and_rejects_invalid_payloads() {
         assert_eq!(event(Provider::Github, "ping", "{\"zen\": \"…\"}"), Ok(Event::Ping));
         assert_eq!(event(Provider::Github, "issues", "{}"), Ok(Event::Other("issues".into())));
-        for (provider, name, body, word) in [
-            (Provider::Github, "push", "not json", "no JSON"),
-            (Provider::Github, "push", "{\"ref\": 5}", "no JSON"),
-            (Provider::Github, "push", "{}", "without its ref"),
-            (Provider::Gitlab, "Push Hook", "{}", "what happened"),
-            (Provider::Github, "push", "{\"ref\": \"refs/heads/main\"}", "without a URL"),
+        for (provider, name, body, expected) in [
+            (Provider::Github, "push", "not json", "invalid JSON"),
+            (Provider::Github, "push", "{\"ref\": 5}", "invalid JSON"),
+            (Provider::Github, "push", "{}", "has no ref"),
+            (Provider::Gitlab, "Push Hook", "{}", "event type is missing"),
+            (Provider::Github, "push", "{\"ref\": \"refs/heads/main\"}", "no repository URL"),
         ] {
             let error = event(provider, name, body).unwrap_err();
-            assert!(error.contains(word), "{body}: {error}");
+            assert!(error.contains(expected), "{body}: {error}");
         }
         let deep = "[".repeat(100_000);
         assert!(event(Provider::Github, "push", &deep).is_err());

@@ -1,10 +1,9 @@
-//! Which repository a URL means, whatever its spelling. Pure.
+//! Normalizes repository URLs, so that a webhook matches a source however the URL is written.
 
-/// A repository: equal where two URLs name the same one.
+/// A normalized repository URL.
 ///
-/// Scheme, user and port are left out, since a server gives the same repository over https and
-/// ssh; case is left out, since the known servers ignore it. Where that takes two repositories for
-/// one, a source is looked at once too often, and nothing else.
+/// Scheme, user and port are dropped, because a server offers one repository over both https and ssh. Case is ignored,
+/// as the supported providers do. A false match only causes an extra fetch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Repository {
     host: String,
@@ -12,13 +11,13 @@ pub(super) struct Repository {
 }
 
 impl Repository {
-    /// `None` where the text is no URL of a repository.
+    /// `None` if `url` is not a repository URL.
     pub(super) fn of(url: &str) -> Option<Self> {
         let (authority, path) = match url.split_once("://") {
             Some(("file", path)) => ("", path),
             Some((_, rest)) => rest.split_once('/')?,
             None => match url.split_once(':') {
-                // As ssh has it, `user@host:path`; a path has no colon before its first slash.
+                // The scp form, `user@host:path`. A local path has no colon before its first slash.
                 Some((authority, path)) if !authority.contains('/') => (authority, path),
                 _ => ("", url),
             },
@@ -30,8 +29,7 @@ impl Repository {
     }
 }
 
-/// The host of an authority, without user, port and the names under which the large servers take
-/// ssh on the port of https.
+/// The host without user and port. The aliases for ssh on port 443 map to the main host.
 fn host(authority: &str) -> &str {
     let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
     let host = match host.strip_prefix('[') {
@@ -45,8 +43,7 @@ fn host(authority: &str) -> &str {
         .map_or(host, |(_, host)| host)
 }
 
-/// Whether a source that follows `reference` may have changed when `pushed`, a full name below
-/// `refs/`, was.
+/// Whether a push to `pushed`, a full ref name, affects a source that follows `reference`.
 pub(super) fn follows(reference: &str, pushed: &str, default_branch: Option<&str>) -> bool {
     let branch = pushed.strip_prefix("refs/heads/");
     match reference {
@@ -61,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_spelling_of_a_repository_is_the_same() {
+    fn equivalent_urls_are_equal() {
         let one = Repository::of("https://github.com/Acme/Fleet.git");
         assert!(one.is_some());
         for url in [
@@ -90,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_push_matters_to_those_who_follow_its_ref() {
+    fn push_matches_sources_that_follow_its_ref() {
         for (reference, pushed, follow) in [
             ("main", "refs/heads/main", true),
             ("main", "refs/tags/main", true),
@@ -105,6 +102,6 @@ mod tests {
         ] {
             assert_eq!(follows(reference, pushed, Some("trunk")), follow, "{reference} {pushed}");
         }
-        assert!(follows("HEAD", "refs/heads/main", None), "nobody knows the default branch");
+        assert!(follows("HEAD", "refs/heads/main", None), "the default branch is unknown");
     }
 }

@@ -1,5 +1,4 @@
-//! The secrets that webhooks are signed with: read for each webhook, so that one that is exchanged
-//! counts at once.
+//! Reads webhook secrets. The file is read for every webhook, so a rotated secret takes effect immediately.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -9,10 +8,7 @@ use std::path::Path;
 use proto_model::limits;
 use zeroize::Zeroizing;
 
-/// The secrets in a file, one a line. None where the file is not there: the source has no webhook.
-///
-/// # Errors
-/// It cannot be read, is open to everybody, or holds too much.
+/// Returns one secret per line, or none if the file does not exist. Rejects a world-accessible or oversized file.
 pub(super) fn read(path: &Path) -> io::Result<Vec<Zeroizing<String>>> {
     let file = match File::open(path) {
         Ok(file) => file,
@@ -20,13 +16,13 @@ pub(super) fn read(path: &Path) -> io::Result<Vec<Zeroizing<String>>> {
         Err(error) => return Err(error),
     };
     if file.metadata()?.permissions().mode() & 0o007 != 0 {
-        return Err(io::Error::other("everyone on this machine may read it: run `chmod o-rwx` on it"));
+        return Err(io::Error::other("the file is accessible to all users; run `chmod o-rwx` on it"));
     }
-    // Room for all of it, so that no copy is left behind where it grows.
+    // Allocate the full size up front: a reallocation would leave a copy that is not zeroized.
     let mut text = Zeroizing::new(String::with_capacity(limits::HOOK_SECRET_BYTES_MAX as usize + 1));
     file.take(limits::HOOK_SECRET_BYTES_MAX + 1).read_to_string(&mut text)?;
     if text.len() as u64 > limits::HOOK_SECRET_BYTES_MAX {
-        return Err(io::Error::other(format!("it is larger than {} bytes", limits::HOOK_SECRET_BYTES_MAX)));
+        return Err(io::Error::other(format!("the file is larger than {} bytes", limits::HOOK_SECRET_BYTES_MAX)));
     }
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     Ok(lines.take(limits::HOOK_SECRETS_MAX).map(|line| Zeroizing::new(line.to_owned())).collect())
@@ -40,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_lines_of_a_file_that_is_private() {
+    fn reads_one_secret_per_line_from_a_private_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("webhook");
         assert!(read(&path).unwrap().is_empty(), "no file, no webhook");

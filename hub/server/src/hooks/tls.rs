@@ -1,5 +1,4 @@
-//! TLS for webhooks where no proxy gives it: a certificate that others made, read again when it
-//! was exchanged.
+//! Serves the webhook listener's TLS certificate from files, and reloads it when they change.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -14,16 +13,12 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tracing::{info, warn};
 
-/// Files with the chain, leaf first, and the key of its leaf, both PEM.
 #[derive(Clone, Debug)]
 pub struct Files {
-    /// The chain.
     pub certificate: PathBuf,
-    /// The key.
     pub key: PathBuf,
 }
 
-/// The certificate that is shown now.
 #[derive(Debug)]
 pub(super) struct Shown {
     files: Files,
@@ -31,13 +26,11 @@ pub(super) struct Shown {
 }
 
 impl Shown {
-    /// Reads it for the first time.
     pub(super) fn load(files: Files) -> anyhow::Result<Arc<Self>> {
         let key = RwLock::new(Arc::new(files.read()?));
         Ok(Arc::new(Self { files, key }))
     }
 
-    /// What connections begin with.
     pub(super) fn config(self: &Arc<Self>) -> anyhow::Result<Arc<ServerConfig>> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let mut config = ServerConfig::builder_with_provider(provider)
@@ -49,14 +42,14 @@ impl Shown {
         Ok(Arc::new(config))
     }
 
-    /// Reads it again from time to time, for as long as it is polled.
+    /// Reloads the files periodically.
     pub(super) async fn keep_fresh(self: Arc<Self>) {
         loop {
             tokio::time::sleep(Duration::from_secs(limits::CERTIFICATE_CHECK_SECS)).await;
             let files = self.files.clone();
             match tokio::task::spawn_blocking(move || files.read()).await {
                 Ok(Ok(read)) => self.exchange(read),
-                // The one before is shown on: it may well be good for long.
+                // Keep serving the previous certificate, which may still be valid.
                 Ok(Err(error)) => warn!("{error:#}"),
                 Err(_) => return,
             }
@@ -67,7 +60,7 @@ impl Shown {
         let mut key = self.key.write().unwrap_or_else(PoisonError::into_inner);
         if key.cert != read.cert {
             *key = Arc::new(read);
-            info!(certificate = %self.files.certificate.display(), "the certificate for webhooks was exchanged");
+            info!(certificate = %self.files.certificate.display(), "reloaded the webhook certificate");
         }
     }
 }
@@ -85,7 +78,7 @@ impl Files {
             .and_then(Iterator::collect)
             .with_context(|| at(&self.certificate))?;
         if chain.is_empty() {
-            return Err(anyhow!("{}: it holds no certificate", at(&self.certificate)));
+            return Err(anyhow!("{}: the file contains no certificate", at(&self.certificate)));
         }
         let key = PrivateKeyDer::from_pem_file(&self.key).with_context(|| at(&self.key))?;
         CertifiedKey::from_der(chain, key, &aws_lc_rs::default_provider()).with_context(|| at(&self.key))

@@ -1,4 +1,4 @@
-//! Who sent a webhook: signatures as the servers make them. Pure.
+//! Verifies the webhook signatures of GitHub, GitLab and Gitea, without I/O.
 
 use aws_lc_rs::{constant_time, hmac};
 use base64::Engine as _;
@@ -6,27 +6,23 @@ use base64::engine::general_purpose::STANDARD;
 use hyper::HeaderMap;
 use zeroize::Zeroizing;
 
-/// Begins a signing token of GitLab, which follows the Standard Webhooks specification.
+/// Prefix of a GitLab signing token, which follows the Standard Webhooks specification.
 const SIGNING_TOKEN: &str = "whsec_";
 
-/// What sends webhooks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Provider {
-    /// GitHub.
     Github,
-    /// GitLab.
     Gitlab,
     /// Gitea and Forgejo.
     Gitea,
 }
 
 impl Provider {
-    /// From the last part of the path.
     pub(super) fn of(name: &str) -> Option<Self> {
         [Self::Github, Self::Gitlab, Self::Gitea].into_iter().find(|one| one.name() == name)
     }
 
-    /// As it stands in the path and in metrics.
+    /// The value used in the URL path and in metrics.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -37,24 +33,24 @@ impl Provider {
     }
 }
 
-/// What a request carries to prove who sent it.
+/// The credential that a request carries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Proof {
     /// HMAC-SHA256 of the body.
     Body(Vec<u8>),
     /// The secret itself.
     Plain(Zeroizing<String>),
-    /// HMAC-SHA256 of id, time and body; any of several.
+    /// HMAC-SHA256 of id, timestamp and body.
     Standard {
-        /// `id.time.`, which precedes the body.
+        /// `id.timestamp.`, which is signed before the body.
         prefix: String,
-        /// What may be the signature.
+        /// Candidate signatures; one must match.
         tags: Vec<Vec<u8>>,
     },
 }
 
 impl Proof {
-    /// What the headers carry; `None` where there is nothing, or nothing that can be one.
+    /// `None` if the headers contain no well-formed signature.
     pub(super) fn of(provider: Provider, headers: &HeaderMap) -> Option<Self> {
         let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         let hex = |text: &str| hex::decode(text.trim()).ok().map(Self::Body);
@@ -72,9 +68,9 @@ impl Proof {
         }
     }
 
-    /// Whether who sent it knows the secret. Takes as long whatever is wrong.
+    /// Whether the sender knows `secret`. Compares in constant time.
     pub(super) fn is_good(&self, secret: &str, body: &[u8]) -> bool {
-        // An empty secret is one that everybody knows.
+        // Anyone can sign with an empty secret.
         if secret.is_empty() {
             return false;
         }
@@ -110,29 +106,29 @@ mod tests {
     }
 
     #[test]
-    fn the_vector_of_githubs_own_documentation() {
+    fn accepts_githubs_documented_example() {
         let tag = "sha256=757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";
-        let proof = proof(Provider::Github, &[("x-hub-signature-256", tag)]).unwrap();
-        assert!(proof.is_good("It's a Secret to Everybody", b"Hello, World!"));
-        assert!(!proof.is_good("It's a Secret to Everybody", b"Hello, World?"));
-        assert!(!proof.is_good("another", b"Hello, World!"));
+        let signature = proof(Provider::Github, &[("x-hub-signature-256", tag)]).unwrap();
+        assert!(signature.is_good("It's a Secret to Everybody", b"Hello, World!"));
+        assert!(!signature.is_good("It's a Secret to Everybody", b"Hello, World?"));
+        assert!(!signature.is_good("another", b"Hello, World!"));
     }
 
     #[test]
-    fn gitea_and_forgejo_sign_in_plain_hex() {
+    fn accepts_gitea_and_forgejo_hex_signatures() {
         let tag = "757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";
         for name in ["x-gitea-signature", "x-forgejo-signature"] {
-            let proof = proof(Provider::Gitea, &[(name, tag)]).unwrap();
-            assert!(proof.is_good("It's a Secret to Everybody", b"Hello, World!"), "{name}");
+            let signature = proof(Provider::Gitea, &[(name, tag)]).unwrap();
+            assert!(signature.is_good("It's a Secret to Everybody", b"Hello, World!"), "{name}");
         }
     }
 
     #[test]
-    fn gitlab_sends_the_secret_or_signs_as_standard_webhooks_do() {
+    fn accepts_gitlab_token_and_standard_webhooks_signature() {
         let plain = proof(Provider::Gitlab, &[("x-gitlab-token", "s3cret")]).unwrap();
         assert!(plain.is_good("s3cret", b"whatever"));
         assert!(!plain.is_good("s3cre", b"") && !plain.is_good("", b"") && !plain.is_good("whsec_s3cret", b""));
-        // The example of the specification.
+        // The example from the specification.
         let headers = [
             ("webhook-id", "msg_p5jXN8AQM9LWM0D4loKWxJek"),
             ("webhook-timestamp", "1614265330"),
@@ -146,11 +142,11 @@ mod tests {
         assert!(signed.is_good(secret, br#"{"test": 2432232314}"#));
         assert!(!signed.is_good(secret, br#"{"test": 2432232315}"#));
         assert!(!signed.is_good("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", br#"{"test": 2432232314}"#));
-        assert_eq!(proof(Provider::Gitlab, &headers[1..]), None, "without its id nothing can be told");
+        assert_eq!(proof(Provider::Gitlab, &headers[1..]), None, "the id is required");
     }
 
     #[test]
-    fn what_is_no_signature_proves_nothing() {
+    fn rejects_malformed_signatures() {
         for (provider, headers) in [
             (Provider::Github, vec![]),
             (Provider::Github, vec![("x-hub-signature-256", "757107ea")]),

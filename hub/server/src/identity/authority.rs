@@ -1,4 +1,4 @@
-//! The hub's own CA: it signs spokes, operators and the hub's server certificate, all with P-256.
+//! The hub's certificate authority. Issues P-256 certificates for spokes, operators, replicas and the server.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -18,11 +18,9 @@ use zeroize::Zeroizing;
 use super::spiffe::Name;
 use super::{Error, Peer};
 
-/// The name that every server certificate of a hub carries, whatever its addresses: clients ask
-/// for this one, so that an address may change.
+/// Every server certificate contains this name. Clients verify it instead of the address, so addresses can change.
 pub const SERVER_NAME: &str = "drover-hub";
 
-/// The CA with its key.
 pub struct Authority {
     hub_id: String,
     issuer: Issuer<'static, KeyPair>,
@@ -30,20 +28,14 @@ pub struct Authority {
     roots: Vec<CertificateDer<'static>>,
 }
 
-/// A server certificate with its key, and when to make the next.
 #[derive(Clone, Debug)]
 pub struct ServerCertificate {
-    /// For rustls.
     pub key: Arc<CertifiedKey>,
-    /// When it ends.
     pub not_after: SystemTime,
 }
 
 impl Authority {
-    /// Makes a new CA. Also returns its private key, PEM, for sealing.
-    ///
-    /// # Errors
-    /// The system gave no key.
+    /// Creates a CA. Also returns its private key in PEM, for the caller to encrypt.
     pub fn create(hub_id: &str, now: SystemTime) -> Result<(Self, Zeroizing<String>), Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let key_pem = Zeroizing::new(key.serialize_pem());
@@ -60,66 +52,50 @@ impl Authority {
         Ok((authority, key_pem))
     }
 
-    /// Loads a CA. `roots_pem` may hold several certificates, of which the first is the one that
-    /// signs.
-    ///
-    /// # Errors
-    /// The PEM texts are not what [`Authority::create`] made.
+    /// `roots_pem` may contain several certificates; the first one signs.
     pub fn load(hub_id: &str, roots_pem: String, key_pem: &str) -> Result<Self, Error> {
         let roots = CertificateDer::pem_slice_iter(roots_pem.as_bytes())
             .collect::<Result<Vec<_>, _>>()
-            .map_err(|error| Error::BadPem("the CA's certificates", error.to_string()))?;
-        let first = roots.first().ok_or_else(|| Error::BadPem("the CA's certificates", "there is none".into()))?;
+            .map_err(|error| Error::BadPem("the CA certificates", error.to_string()))?;
+        let first = roots.first().ok_or_else(|| Error::BadPem("the CA certificates", "no certificate found".into()))?;
         let issuer = Issuer::from_ca_cert_der(first, KeyPair::from_pem(key_pem)?)?;
         Ok(Self { hub_id: hub_id.to_owned(), issuer, roots_pem, roots })
     }
 
-    /// The hub's id.
     #[must_use]
     pub fn hub_id(&self) -> &str {
         &self.hub_id
     }
 
-    /// The CA certificates to trust, PEM.
     #[must_use]
     pub fn roots_pem(&self) -> &str {
         &self.roots_pem
     }
 
-    /// The CA certificates to trust.
     #[must_use]
     pub fn roots(&self) -> &[CertificateDer<'static>] {
         &self.roots
     }
 
-    /// SHA-256 of the CA certificate that signs, for join tokens.
+    /// SHA-256 of the signing certificate, which join tokens pin.
     #[must_use]
     pub fn digest(&self) -> Digest {
         self.roots.first().map_or(Digest::of(b""), |root| Digest::of(root))
     }
 
-    /// Signs a spoke's or an operator's key. Of the request only the key is taken.
-    ///
-    /// # Errors
-    /// The name cannot stand in a certificate.
+    /// Signs a client's key. Everything in the request except the key is ignored.
     pub fn sign(&self, request: &Request, name: &Name, now: SystemTime) -> Result<String, Error> {
         Ok(self.client_params(name, now)?.signed_by(&request.params.public_key, &self.issuer)?.pem())
     }
 
-    /// Makes a key and certificate for a new operator: certificate PEM, key PEM.
-    ///
-    /// # Errors
-    /// The name cannot stand in a certificate, or the system gave no key.
+    /// Generates a client key and certificate. Returns the certificate and the key, in PEM.
     pub fn issue(&self, name: &Name, now: SystemTime) -> Result<(String, Zeroizing<String>), Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let certificate = self.client_params(name, now)?.signed_by(&key, &self.issuer)?;
         Ok((certificate.pem(), Zeroizing::new(key.serialize_pem())))
     }
 
-    /// Makes a server certificate for these hosts (names or addresses) and [`SERVER_NAME`].
-    ///
-    /// # Errors
-    /// A host is neither a name nor an address.
+    /// Issues a server certificate for `hosts` (DNS names or IP addresses) and [`SERVER_NAME`].
     pub fn server(&self, hosts: &[String], now: SystemTime) -> Result<ServerCertificate, Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params = params(SERVER_NAME, now, limits::SERVER_CERTIFICATE_SECS);
@@ -143,10 +119,7 @@ impl Authority {
         })
     }
 
-    /// Reads a certificate that this CA signed, whether or not it has ended.
-    ///
-    /// # Errors
-    /// It is no certificate, of another CA, or names nobody of this hub.
+    /// Parses a certificate and checks that this CA signed it. Does not check expiry.
     pub fn read(&self, pem: &[u8]) -> Result<Peer, Error> {
         let bad = |reason: String| Error::BadPem("the certificate", reason);
         let der = CertificateDer::from_pem_slice(pem).map_err(|error| bad(error.to_string()))?;
@@ -156,9 +129,9 @@ impl Authority {
                 .is_ok_and(|(_, root)| certificate.verify_signature(Some(root.public_key())).is_ok())
         });
         if !signed {
-            return Err(bad("another CA signed it".into()));
+            return Err(bad("it was signed by a different CA".into()));
         }
-        Peer::of(&[der], &self.hub_id).ok_or_else(|| bad("it names nobody of this hub".into()))
+        Peer::of(&[der], &self.hub_id).ok_or_else(|| bad("it has no identity in this hub".into()))
     }
 
     fn client_params(&self, name: &Name, now: SystemTime) -> Result<CertificateParams, Error> {
@@ -181,17 +154,14 @@ impl Authority {
     }
 }
 
-/// A certificate signing request whose signature was checked: its sender has the key.
+/// A certificate signing request with a verified signature, which proves that the sender has the private key.
 pub struct Request {
     params: CertificateSigningRequestParams,
     key: Digest,
 }
 
 impl Request {
-    /// Reads a request and checks that it is signed by the P-256 key that it names.
-    ///
-    /// # Errors
-    /// It is not, or not PEM.
+    /// Parses a PEM request and checks that it is signed by its own P-256 key.
     pub fn parse(pem: &[u8]) -> Result<Self, Error> {
         let der = CertificateSigningRequestDer::from_pem_slice(pem)
             .map_err(|error| Error::BadPem("the signing request", error.to_string()))?;
@@ -206,7 +176,7 @@ impl Request {
         Ok(Self { params, key })
     }
 
-    /// SHA-256 of the public key (its SubjectPublicKeyInfo): which key this is.
+    /// SHA-256 of the public key's SubjectPublicKeyInfo.
     #[must_use]
     pub fn key(&self) -> Digest {
         self.key
@@ -222,7 +192,7 @@ fn params(common_name: &str, now: SystemTime, secs: u64) -> CertificateParams {
     params
 }
 
-// With the CA beside it: a spoke that joins knows the CA by its digest alone.
+// The chain includes the CA certificate, because a joining spoke knows only its digest.
 fn certified(
     certificate: &Certificate,
     root: Option<&CertificateDer<'static>>,
@@ -246,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signed_certificate_names_the_cluster_and_holds_the_key_of_the_request() {
+    fn signed_certificate_has_cluster_name_and_requested_key() {
         let now = SystemTime::now();
         let (authority, key_pem) = Authority::create("ab12", now).unwrap();
         let loaded = Authority::load("ab12", authority.roots_pem().to_owned(), &key_pem).unwrap();
@@ -262,14 +232,14 @@ mod tests {
         let end = now + Duration::from_secs(limits::CERTIFICATE_SECS + 1);
         assert!(!peer.is_valid_at(end));
         assert!(Peer::of(&chain, "ab13").is_none());
-        // It is known again after its end, but not by another CA.
+        // Only the issuing CA accepts it.
         assert_eq!(authority.read(pem.as_bytes()).unwrap(), peer);
         let (other, _) = Authority::create("ab12", now).unwrap();
         assert!(matches!(other.read(pem.as_bytes()), Err(Error::BadPem(..))));
     }
 
     #[test]
-    fn a_request_must_be_signed_by_its_own_key() {
+    fn rejects_invalid_signing_requests() {
         let key = KeyPair::generate().unwrap();
         let request = CertificateParams::default().serialize_request(&key).unwrap();
         let mut der = request.der().to_vec();
@@ -283,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_are_names_or_addresses() {
+    fn server_hosts_must_be_names_or_addresses() {
         let now = SystemTime::now();
         let (authority, _) = Authority::create("ab12", now).unwrap();
         let hosts = ["127.0.0.1".to_owned(), "hub.example.com".to_owned()];

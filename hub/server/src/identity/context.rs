@@ -1,4 +1,4 @@
-//! The context file of an operator: where the hub is, and the certificate that opens it.
+//! Defines an operator's context file: the hub's addresses and the client certificate.
 
 use std::io;
 use std::path::Path;
@@ -7,17 +7,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::dir::write_durably;
 
-/// What `drover` needs to talk to a hub. Stored as JSON, readable by its owner alone.
+/// Everything `drover` needs to connect to a hub. Stored as JSON with mode 0600.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Context {
-    /// Format of the file: 1.
+    /// File format; currently 1.
     pub version: u32,
-    /// The hub: 32 hexadecimal digits.
     pub hub_id: String,
-    /// Addresses of its replicas, `HOST:PORT`.
+    /// Replica addresses, as `HOST:PORT`.
     pub addresses: Vec<String>,
-    /// The CA certificates to trust, PEM. The server is asked for by the name `drover-hub`.
+    /// The trusted CA certificates, in PEM. The server name to verify is `drover-hub`.
     pub ca: String,
     /// The operator's certificate, PEM.
     pub certificate: String,
@@ -26,10 +25,6 @@ pub struct Context {
 }
 
 impl Context {
-    /// Writes the file, durably.
-    ///
-    /// # Errors
-    /// It cannot be written.
     pub fn write(&self, path: &Path) -> io::Result<()> {
         let mut text = serde_json::to_vec_pretty(self)?;
         text.push(b'\n');

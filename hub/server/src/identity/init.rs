@@ -1,4 +1,4 @@
-//! `init`: makes a hub, once, by command; and the directory of any of its replicas.
+//! Initializes a replica's data directory, for `init`, `join` and `restore`, and issues operator context files.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -11,26 +11,21 @@ use super::{
 };
 use crate::dir::{Dir, State, sync_dir, write_durably};
 
-/// What `init` made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Init {
-    /// The hub: 32 hexadecimal digits.
     pub hub_id: String,
     /// The first administrator's context file.
     pub context: PathBuf,
 }
 
-/// Makes the directory of a new hub: id, keys, CA, an empty log, and the first administrator's
-/// context. Everything is durable on return; an interruption leaves a directory that says so.
-///
-/// # Errors
-/// The directory holds something, an address is wrong, or a file cannot be written.
+/// Creates a new hub: id, keys, CA, an empty log and the first administrator's context. Everything is durable on
+/// return; an interrupted run leaves the init marker behind.
 pub async fn init(dir: &Dir, advertise: &[String], context: Option<&Path>, now: SystemTime) -> Result<Init, Error> {
     begin(dir, advertise)?;
     let hub_id = random_hex(16)?;
     let sealing = SealingKey::create(&dir.sealing_key())?;
     let (authority, key) = Authority::create(&hub_id, now)?;
-    // A wrong host is better told now than at the first start.
+    // Reject an invalid host now instead of at the first start.
     authority.server(&hosts(advertise)?, now)?;
     crate::log::found(dir).await?;
 
@@ -42,10 +37,7 @@ pub async fn init(dir: &Dir, advertise: &[String], context: Option<&Path>, now: 
     Ok(Init { hub_id, context })
 }
 
-/// Claims an empty directory for a replica; gives where the other replicas will reach it.
-///
-/// # Errors
-/// It holds something, or an address is wrong.
+/// Starts initializing an empty directory. Returns the address at which other replicas will reach this one.
 pub fn begin(dir: &Dir, advertise: &[String]) -> Result<String, Error> {
     let root = dir.root().to_path_buf();
     hosts(advertise)?;
@@ -56,14 +48,11 @@ pub fn begin(dir: &Dir, advertise: &[String]) -> Result<String, Error> {
         State::Foreign => return Err(Error::Foreign(root)),
     }
     dir.create().map_err(|source| file(&root, source))?;
-    write(&dir.init_marker(), b"an init of drover-hub did not end here\n")?;
+    write(&dir.init_marker(), b"drover-hub init did not finish in this directory\n")?;
     addresses(dir, advertise)?.into_iter().next().ok_or_else(|| Error::BadHost(String::new()))
 }
 
-/// Writes what a replica knows of its hub. The directory is good once this returns.
-///
-/// # Errors
-/// A file cannot be written.
+/// Writes the hub's identity, which completes the initialization.
 pub fn finish(
     dir: &Dir,
     hub_id: &str,
@@ -82,21 +71,15 @@ pub fn finish(
     sync_dir(dir.root()).map_err(|source| file(dir.root(), source))
 }
 
-/// Who a hub is, from a backup.
+/// A hub's identity, read from a backup.
 pub struct Restored<'a> {
-    /// The hub.
     pub hub_id: &'a str,
-    /// The CA certificates to trust, PEM.
+    /// The trusted CA certificates, in PEM.
     pub roots: &'a [u8],
-    /// Its secrets.
     pub keys: &'a Keys,
 }
 
-/// Ends what [`begin`] began, with the keys of a backup; gives the first administrator's context, which is made anew for
-/// the addresses. The directory is good once this returns.
-///
-/// # Errors
-/// The keys do not fit together, or a file cannot be written.
+/// Completes [`begin`] with the keys from a backup. Returns the path of a new administrator context for `advertise`.
 pub fn restore(
     dir: &Dir,
     advertise: &[String],
@@ -115,10 +98,7 @@ pub fn restore(
     Ok(context)
 }
 
-/// Makes a certificate and context file for a further operator.
-///
-/// # Errors
-/// The directory was not initialised, the name is no plain one, or the file cannot be written.
+/// Issues a certificate and context file for another operator.
 pub fn operator(dir: &Dir, name: &str, role: Role, context: &Path, now: SystemTime) -> Result<(), Error> {
     HubFile::load(dir)?;
     let sealing = SealingKey::load(&dir.sealing_key())?;
@@ -128,8 +108,7 @@ pub fn operator(dir: &Dir, name: &str, role: Role, context: &Path, now: SystemTi
     write_context(&authority, &hub.hub_id, &name, addresses, context, now)
 }
 
-/// The advertised addresses. A port that was left open is the one of the last start; before the
-/// first, one that is free now is set aside for it.
+/// The advertised addresses, with port 0 replaced by the recorded port. Picks and records a free port if there is none.
 fn addresses(dir: &Dir, advertise: &[String]) -> Result<Vec<String>, Error> {
     if !advertise.iter().any(|address| address.ends_with(":0")) {
         return Ok(advertise.to_vec());
@@ -188,19 +167,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_directory_is_made_once() {
+    async fn init_succeeds_only_once() {
         let temp = tempfile::tempdir().unwrap();
         let dir = Dir::new(temp.path().join("hub"));
         assert!(matches!(HubFile::load(&dir), Err(Error::NotInitialised(_))));
         let now = SystemTime::now();
-        let made = init(&dir, &advertise(), None, now).await.unwrap();
-        assert_eq!(made.hub_id.len(), 32);
+        let created = init(&dir, &advertise(), None, now).await.unwrap();
+        assert_eq!(created.hub_id.len(), 32);
 
         let sealing = SealingKey::load(&dir.sealing_key()).unwrap();
         let identity = Identity::load(&dir, &sealing).unwrap();
-        assert_eq!(identity.hub.hub_id, made.hub_id);
+        assert_eq!(identity.hub.hub_id, created.hub_id);
         assert_eq!(identity.hub.advertise, advertise());
-        let context: Context = serde_json::from_slice(&std::fs::read(&made.context).unwrap()).unwrap();
+        let context: Context = serde_json::from_slice(&std::fs::read(&created.context).unwrap()).unwrap();
         assert_eq!(context.ca, identity.authority.roots_pem());
 
         let again = init(&dir, &advertise(), None, now).await;
@@ -208,11 +187,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_half_made_directory_is_told() {
+    async fn detects_interrupted_init() {
         let temp = tempfile::tempdir().unwrap();
         let dir = Dir::new(temp.path());
         init(&dir, &advertise(), None, SystemTime::now()).await.unwrap();
-        // As an init that lost its power before the last step would leave it.
+        // Simulate a power failure before the last step of `init`.
         std::fs::remove_file(dir.hub_file()).unwrap();
         write_durably(&dir.init_marker(), b"").unwrap();
         assert!(matches!(HubFile::load(&dir), Err(Error::HalfMade(_))));
@@ -221,32 +200,32 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_open_port_is_chosen_once() {
+    async fn port_zero_is_resolved_once() {
         let temp = tempfile::tempdir().unwrap();
         let dir = Dir::new(temp.path());
         let open = ["127.0.0.1:0".to_owned()];
-        let made = init(&dir, &open, None, SystemTime::now()).await.unwrap();
+        let created = init(&dir, &open, None, SystemTime::now()).await.unwrap();
         let port = std::fs::read_to_string(dir.port()).unwrap();
         let read = |path: &Path| -> Context { serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap() };
-        assert_eq!(read(&made.context).addresses, [format!("127.0.0.1:{port}")]);
+        assert_eq!(read(&created.context).addresses, [format!("127.0.0.1:{port}")]);
         let viewer = temp.path().join("viewer.json");
         operator(&dir, "ann", Role::Viewer, &viewer, SystemTime::now()).unwrap();
         assert_eq!(read(&viewer).addresses, [format!("127.0.0.1:{port}")]);
     }
 
     #[tokio::test]
-    async fn wrong_addresses_leave_nothing_behind() {
+    async fn invalid_addresses_leave_no_files() {
         let temp = tempfile::tempdir().unwrap();
         let dir = Dir::new(temp.path().join("hub"));
-        for wrong in ["hub", "hub:x", ":1", "hub:99999"] {
-            let made = init(&dir, &[wrong.to_owned()], None, SystemTime::now()).await;
-            assert!(matches!(made, Err(Error::BadHost(_))), "{wrong}");
+        for invalid in ["hub", "hub:x", ":1", "hub:99999"] {
+            let created = init(&dir, &[invalid.to_owned()], None, SystemTime::now()).await;
+            assert!(matches!(created, Err(Error::BadHost(_))), "{invalid}");
             assert_eq!(dir.state().unwrap(), State::Empty);
         }
     }
 
     #[tokio::test]
-    async fn a_directory_of_a_later_version_is_refused() {
+    async fn rejects_directory_of_newer_version() {
         let temp = tempfile::tempdir().unwrap();
         let dir = Dir::new(temp.path());
         init(&dir, &advertise(), None, SystemTime::now()).await.unwrap();

@@ -1,33 +1,28 @@
-//! The hub's own MACs: over fences, and over the counters of sessions. They let the hub know again
-//! what it said itself, and nothing that a spoke made up.
+//! Computes MACs over fences and session counters, so that the hub can tell values it issued from forged ones.
 
 use aws_lc_rs::hmac;
 use hub_core::sync::admission::Vouch;
 use proto_model::Fence;
 use zeroize::Zeroizing;
 
-/// Length of the key, in bytes.
 pub const KEY_BYTES: usize = 32;
 
-/// The key of all MACs.
 pub struct Mac {
     key: hmac::Key,
 }
 
 impl Mac {
-    /// From the bytes of the key.
     #[must_use]
     pub fn new(key: &Zeroizing<Vec<u8>>) -> Self {
         Self { key: hmac::Key::new(hmac::HMAC_SHA256, key) }
     }
 
-    /// The MAC over the fence of a cluster.
     #[must_use]
     pub fn fence(&self, cluster: &str, fence: &Fence) -> Vec<u8> {
         hmac::sign(&self.key, &fence_message(cluster, fence)).as_ref().to_vec()
     }
 
-    /// The token of a session of a cluster: its counter and the MAC over both.
+    /// A session token: the session counter, followed by a MAC over cluster, incarnation and counter.
     #[must_use]
     pub fn session(&self, cluster: &str, incarnation: u64, session: u64) -> Vec<u8> {
         let mut token = session.to_be_bytes().to_vec();
@@ -36,8 +31,8 @@ impl Mac {
         token
     }
 
-    /// Id and secret of the join token that an operator's request makes: random to everybody else,
-    /// and the same when the request is repeated.
+    /// Derives a join token's id and secret. They are unpredictable without the key, and the same for a retried
+    /// request.
     #[must_use]
     pub fn join_token(&self, who: &str, request_id: &str) -> (String, String) {
         let part = |what: &str| {
@@ -63,8 +58,8 @@ impl Vouch for Mac {
     }
 }
 
-// Parts are separated by a byte that no name holds, and each use has its own first word, so that
-// no message of one use can be read as one of another.
+// Fields are separated by NUL, which no name contains, and each purpose has its own prefix, so that a MAC for one
+// purpose is never valid for another.
 fn fence_message(cluster: &str, fence: &Fence) -> Vec<u8> {
     let Fence { hub_id, epoch, incarnation, generation } = fence;
     format!("fence\0{cluster}\0{hub_id}\0{epoch}\0{incarnation}\0{generation}").into_bytes()
@@ -83,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_this_hub_said_is_known_again() {
+    fn verifies_only_own_fences() {
         let fence = Fence { hub_id: "h".into(), epoch: 1, incarnation: 1, generation: 7 };
         let tag = mac(1).fence("a", &fence);
         assert!(mac(1).knows_fence("a", &fence, &tag));
@@ -94,14 +89,14 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_request_makes_the_same_join_token() {
-        let made = mac(1).join_token("ann", "r1");
-        assert_eq!(made, mac(1).join_token("ann", "r1"));
-        assert_eq!((made.0.len(), made.1.len()), (16, 64));
+    fn retried_request_yields_same_join_token() {
+        let token = mac(1).join_token("ann", "r1");
+        assert_eq!(token, mac(1).join_token("ann", "r1"));
+        assert_eq!((token.0.len(), token.1.len()), (16, 64));
         for other in [mac(2).join_token("ann", "r1"), mac(1).join_token("ann", "r2")] {
-            assert_ne!(made.1, other.1);
+            assert_ne!(token.1, other.1);
         }
-        assert!(!made.1.starts_with(&made.0));
+        assert!(!token.1.starts_with(&token.0));
     }
 
     #[test]

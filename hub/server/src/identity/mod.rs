@@ -1,4 +1,4 @@
-//! Who the hub is: its id, its CA, its keys, and the directory in which they lie.
+//! Loads and creates the hub's identity: its id, CA and keys.
 
 pub mod authority;
 pub mod context;
@@ -25,102 +25,69 @@ pub use spiffe::{Name, Role};
 
 use crate::dir::{Dir, State};
 
-/// What the CA's key is sealed for.
+/// Purpose label for encrypting the CA key.
 const AUTHORITY_KEY: &[u8] = b"drover ca key";
-/// What the key of the MACs is sealed for.
+/// Purpose label for encrypting the MAC key.
 const MAC_KEY: &[u8] = b"drover mac key";
-/// The version of the directory that this build writes.
+/// The directory format that this build writes.
 pub const DIR_VERSION: u32 = 1;
 
-/// What went wrong with keys, certificates or the directory.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// `init` was not run.
     #[error(
-        "{0} is not the directory of a hub. A new hub begins with `drover-hub init --dir {0} --advertise HOST:PORT`; a \
-         replica of one that runs joins it with `drover-hub join` and a token of `drover hub add`"
+        "{0} is not a hub data directory. Create a new hub with `drover-hub init --dir {0} --advertise \
+             HOST:PORT`, or add a replica to a running hub with `drover-hub join` and a token from `drover hub add`"
     )]
     NotInitialised(PathBuf),
-    /// `init` was run before.
-    #[error("{0} already holds a hub: run `drover-hub run --dir {0}`, or choose another directory")]
+    #[error("{0} already contains a hub; start it with `drover-hub run --dir {0}`, or choose another directory")]
     AlreadyInitialised(PathBuf),
-    /// `init` was interrupted.
-    #[error("{0} is half-made: an `init` was interrupted there; remove the directory and run it again")]
+    #[error("{0} is only partly initialized because `init` was interrupted; remove the directory and run it again")]
     HalfMade(PathBuf),
-    /// The directory holds other things.
-    #[error("{0} is not empty and holds no hub: choose an empty directory")]
+    #[error("{0} is not empty and contains no hub; choose an empty directory")]
     Foreign(PathBuf),
-    /// Made by a later version.
-    #[error("{dir} was made by a later version (format {found}, this version reads {DIR_VERSION}): upgrade drover-hub")]
-    TooNew {
-        /// The directory.
-        dir: PathBuf,
-        /// Its format.
-        found: u32,
-    },
-    /// A file could not be read or written.
+    #[error(
+        "{dir} was created by a newer version (format {found}, this version reads {DIR_VERSION}); upgrade drover-hub"
+    )]
+    TooNew { dir: PathBuf, found: u32 },
     #[error("{path}: {source}")]
-    File {
-        /// Which.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
-    /// A file was changed by another hand.
-    #[error("{path} is damaged ({reason}): restore it from a backup")]
-    Damaged {
-        /// Which.
-        path: PathBuf,
-        /// What is wrong.
-        reason: String,
-    },
-    /// Not PEM, or not of the right kind.
-    #[error("{0} cannot be read: {1}")]
+    File { path: PathBuf, source: io::Error },
+    #[error("{path} is corrupt ({reason}); restore it from a backup")]
+    Damaged { path: PathBuf, reason: String },
+    #[error("cannot read {0}: {1}")]
     BadPem(&'static str, String),
-    /// The key of a signing request is of another kind.
-    #[error("the signing request must carry a P-256 key")]
+    #[error("the signing request must use a P-256 key")]
     BadKey,
-    /// An advertised address is wrong.
-    #[error("`{0}` is no host: --advertise takes HOST:PORT, with a name or an IP address")]
+    #[error("invalid address `{0}`: --advertise takes HOST:PORT, with a DNS name or an IP address")]
     BadHost(String),
-    /// A name cannot stand in a certificate.
-    #[error("`{0}` is no plain name: use letters, digits, `-`, `.` and `_`")]
+    #[error("invalid name `{0}`: use letters, digits, `-`, `.` and `_`")]
     BadName(String),
-    /// The certificate library refused.
     #[error("certificate: {0}")]
     Certificate(#[from] rcgen::Error),
-    /// The TLS library refused.
     #[error("TLS: {0}")]
     Tls(String),
-    /// The system gave no random bytes.
-    #[error("the system gives no random bytes")]
+    #[error("cannot get random bytes from the operating system")]
     Random,
-    /// The sealing key cannot be made or used.
     #[error(transparent)]
     SealingKey(#[from] hub_store::KeyError),
-    /// The log could not be made.
     #[error(transparent)]
     Log(#[from] hub_raft::InitError),
-    /// The text is no replica token.
-    #[error("this is no replica token, or it was damaged on its way; make one with `drover hub add`")]
+    #[error("invalid replica token; check that it was copied completely, or create one with `drover hub add`")]
     BadToken,
-    /// No replica of the hub let this one join.
-    #[error("the hub did not admit this replica: {0}; remove the directory before you try again")]
+    #[error("cannot join the hub: {0}; remove the data directory before you try again")]
     NotAdmitted(String),
-    /// The sealing key does not work.
     #[error(transparent)]
     Seal(#[from] hub_store::SealError),
 }
 
-/// The description of a hub, in `hub.json`.
+/// The content of `hub.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HubFile {
-    /// Format of the directory.
+    /// Directory format.
     pub version: u32,
     /// 32 hexadecimal digits.
     pub hub_id: String,
-    /// Where spokes and operators reach it, `HOST:PORT`.
+    /// Addresses for spokes and operators, as `HOST:PORT`.
     pub advertise: Vec<String>,
 }
 
@@ -128,27 +95,18 @@ pub struct HubFile {
 pub struct Keys {
     /// The CA's private key, PEM.
     pub authority: Zeroizing<Vec<u8>>,
-    /// The key of the MACs.
     pub mac: Zeroizing<Vec<u8>>,
 }
 
-/// Everything that a running hub knows of itself.
 pub struct Identity {
-    /// The description.
     pub hub: HubFile,
-    /// The CA.
     pub authority: Arc<Authority>,
-    /// The MACs.
     pub mac: Mac,
-    /// What they are made with, for replicas that join.
+    /// The raw keys, for backups and joining replicas.
     pub keys: Keys,
 }
 
 impl Identity {
-    /// Loads what `init` made.
-    ///
-    /// # Errors
-    /// The directory was not initialised, only in part, by a later version, or is damaged.
     pub fn load(dir: &Dir, sealing: &SealingKey) -> Result<Self, Error> {
         let hub = HubFile::load(dir)?;
         let roots = text(dir.authority_certificate())?;
@@ -165,10 +123,6 @@ impl Identity {
 }
 
 impl HubFile {
-    /// Reads `hub.json`, or says what is missing.
-    ///
-    /// # Errors
-    /// As [`Identity::load`].
     pub fn load(dir: &Dir) -> Result<Self, Error> {
         let root = dir.root().to_path_buf();
         match dir.state().map_err(|source| file(&root, source))? {
@@ -182,7 +136,7 @@ impl HubFile {
         }
         let content = text(dir.hub_file())?;
         let bad = |error: serde_json::Error| damaged(dir.hub_file(), error.to_string());
-        // The version first: a later format may have fields that this one would refuse.
+        // Check the version first: a newer format may have fields that this version rejects.
         let Version { version } = serde_json::from_str(&content).map_err(bad)?;
         if version > DIR_VERSION {
             return Err(Error::TooNew { dir: root, found: version });
@@ -191,10 +145,7 @@ impl HubFile {
     }
 }
 
-/// The hosts of advertised addresses.
-///
-/// # Errors
-/// One is not `HOST:PORT`.
+/// The host part of each `HOST:PORT` address.
 pub fn hosts(addresses: &[String]) -> Result<Vec<String>, Error> {
     addresses
         .iter()
@@ -208,10 +159,7 @@ pub fn hosts(addresses: &[String]) -> Result<Vec<String>, Error> {
         .collect()
 }
 
-/// Random bytes from the system, as hexadecimal digits: two for each byte.
-///
-/// # Errors
-/// The system gives none.
+/// `bytes` random bytes, hex-encoded.
 pub fn random_hex(bytes: usize) -> Result<String, Error> {
     Ok(hex(&random(bytes)?))
 }
@@ -220,16 +168,11 @@ fn hex(bytes: &[u8]) -> String {
     use std::fmt::Write as _;
     let mut out = String::with_capacity(bytes.len() * 2);
     for byte in bytes {
-        // Writing to a text has no way to fail.
         let _ = write!(out, "{byte:02x}");
     }
     out
 }
 
-/// Random bytes from the system.
-///
-/// # Errors
-/// The system gives none.
 pub fn random(bytes: usize) -> Result<Zeroizing<Vec<u8>>, Error> {
     let mut out = Zeroizing::new(vec![0; bytes]);
     aws_lc_rs::rand::fill(&mut out).map_err(|_| Error::Random)?;

@@ -1,4 +1,4 @@
-//! Whom the certificate on the other end of a connection names.
+//! Extracts a client's identity from its TLS certificate.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,22 +8,19 @@ use x509_parser::extensions::GeneralName;
 
 use super::spiffe::Name;
 
-/// A peer with a certificate of this hub.
+/// A client with a certificate issued by this hub.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Whom the certificate names.
     pub name: Name,
     /// SHA-256 of the peer's public key.
     pub key: Digest,
-    /// From when the certificate counts.
     pub not_before: SystemTime,
-    /// When it ends. A resumed TLS session restores the chain without a look at it, so whoever
-    /// acts on a name looks again.
+    /// A resumed TLS session skips certificate verification, so every request must check this again.
     pub not_after: SystemTime,
 }
 
 impl Peer {
-    /// Reads a verified chain, leaf first. `None`: it names nobody of this hub.
+    /// Reads a verified chain, leaf first. `None` if the leaf has no identity in this hub.
     #[must_use]
     pub fn of(chain: &[CertificateDer<'_>], hub_id: &str) -> Option<Self> {
         let (_, leaf) = x509_parser::parse_x509_certificate(chain.first()?).ok()?;
@@ -44,7 +41,6 @@ impl Peer {
         })
     }
 
-    /// Whether the certificate counts at a moment.
     #[must_use]
     pub fn is_valid_at(&self, now: SystemTime) -> bool {
         self.not_before <= now && now <= self.not_after

@@ -1,21 +1,21 @@
-//! The names in certificates: `spiffe://<hub id>/cluster/<name>`, `spiffe://<hub id>/operator/<role>/<name>`
-//! and `spiffe://<hub id>/replica/<id>`.
+//! Formats and parses the SPIFFE IDs in client certificates.
+//!
+//! They are `spiffe://<hub id>/cluster/<name>`, `spiffe://<hub id>/operator/<role>/<name>` and `spiffe://<hub
+//! id>/replica/<id>`.
 
 use std::fmt;
 
 use proto_model::limits;
 
-/// What an operator may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Read and command.
+    /// May read and run commands.
     Admin,
-    /// Read.
+    /// May only read.
     Viewer,
 }
 
 impl Role {
-    /// The role as it stands in a certificate.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -38,29 +38,26 @@ impl std::str::FromStr for Role {
         match text {
             "admin" => Ok(Self::Admin),
             "viewer" => Ok(Self::Viewer),
-            other => Err(format!("`{other}` is no role; roles are admin and viewer")),
+            other => Err(format!("unknown role `{other}`; use admin or viewer")),
         }
     }
 }
 
-/// Whom a certificate of this hub names.
+/// The subject of a client certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Name {
     /// The spoke of a cluster.
     Cluster(String),
     /// A person or program that operates the hub.
     Operator {
-        /// What they may do.
         role: Role,
-        /// Who they are, for the audit trail.
+        /// Shown in the audit log.
         name: String,
     },
-    /// A replica of the hub, by its id.
     Replica(u64),
 }
 
 impl Name {
-    /// The name as a URI of the given hub.
     #[must_use]
     pub fn uri(&self, hub_id: &str) -> String {
         match self {
@@ -70,7 +67,7 @@ impl Name {
         }
     }
 
-    /// Reads a URI. `None`: of another hub, or of a form that this hub never makes.
+    /// `None` if the URI is malformed or belongs to another hub.
     #[must_use]
     pub fn parse(uri: &str, hub_id: &str) -> Option<Self> {
         let path = uri.strip_prefix("spiffe://")?.strip_prefix(hub_id)?.strip_prefix('/')?;
@@ -86,8 +83,7 @@ impl Name {
     }
 }
 
-/// Whether a text can stand as the last part of a URI: letters, digits, `-`, `.` and `_`, neither
-/// empty nor longer than a cluster's name.
+/// Whether `text` is valid as the last segment of a SPIFFE ID.
 #[must_use]
 pub fn is_plain(text: &str) -> bool {
     !text.is_empty()
@@ -115,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_and_odd_names_are_nobody() {
+    fn rejects_foreign_and_malformed_ids() {
         for uri in [
             "spiffe://ab13/cluster/a",
             "spiffe://ab1/cluster/a",

@@ -1,4 +1,4 @@
-//! While another replica leads: what is asked here is brought there.
+//! Runs on a follower: forwards commands and reports to the leader.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use super::handle::Ask;
 use super::{Answer, End, Leader, Refused};
 use crate::replicas::Relay;
 
-/// What waits for a leader.
+/// A command that has not been forwarded yet.
 struct Waits {
     command: Command,
     answer: Answer,
@@ -20,19 +20,19 @@ struct Waits {
 }
 
 impl Leader {
-    /// Brings commands and reports to the leader until this replica is it.
+    /// Forwards until this replica becomes the leader.
     pub(super) async fn follow(&mut self) -> End {
         let mut relay = Relay::new(self.replicas.clone(), self.raft.applied());
         relay.take(self.node.reports());
-        let (mut waiting, mut under_way) = (VecDeque::<Waits>::new(), JoinSet::new());
-        let mut often = tokio::time::interval(Duration::from_secs(1));
-        let mut look_again = tokio::time::interval(Duration::from_secs(limits::RELAY_AGAIN_SECS));
+        let (mut waiting, mut in_flight) = (VecDeque::<Waits>::new(), JoinSet::new());
+        let mut interval = tokio::time::interval(Duration::from_secs(1));
+        let mut recheck = tokio::time::interval(Duration::from_secs(limits::RELAY_AGAIN_SECS));
         loop {
-            let leads = *self.leads.borrow_and_update();
-            let leader = match leads {
+            let role = *self.leads.borrow_and_update();
+            let leader = match role {
                 Leads::This { .. } => {
                     relay.end();
-                    // Their turn comes once this replica has begun to lead.
+                    // The new term handles these.
                     self.carried = waiting.into_iter().map(Waits::ask).collect();
                     return End::Lost;
                 }
@@ -42,15 +42,15 @@ impl Leader {
                     None
                 }
             };
-            while let Some(leader) = leader.filter(|_| under_way.len() < limits::RELAYED_MAX) {
+            while let Some(leader) = leader.filter(|_| in_flight.len() < limits::RELAYED_MAX) {
                 let Some(Waits { command, answer, .. }) = waiting.pop_front() else { break };
                 let done = relay.command(leader, command);
-                // Whoever asked may have gone.
-                under_way.spawn(async move { drop(answer.send(done.await)) });
+                // The caller may have given up.
+                in_flight.spawn(async move { drop(answer.send(done.await)) });
             }
             tokio::select! {
                 changed = self.leads.changed() => if changed.is_err() {
-                    return End::Failed("the hub stops".into());
+                    return End::Failed("the hub is stopping".into());
                 },
                 ask = self.asks.recv(), if waiting.len() < limits::RELAYED_MAX => match ask {
                     Some(Ask::Command(command, answer)) => {
@@ -59,9 +59,9 @@ impl Leader {
                     Some(Ask::Operate(act, answer)) => {
                         waiting.push_back(Waits { command: Command::Operator(act), answer, since: Instant::now() });
                     }
-                    // Of a time when this replica led.
+                    // Left over from this replica's own term.
                     Some(Ask::Prepared(_) | Ask::Forget(_) | Ask::StopPlanning) => {}
-                    None => return End::Failed("the hub stops".into()),
+                    None => return End::Failed("the hub is stopping".into()),
                 },
                 () = self.reports.some() => {
                     let reports = self.reports.take().into_iter();
@@ -70,9 +70,9 @@ impl Leader {
                         relay.report(leader).await;
                     }
                 }
-                Some(_) = under_way.join_next() => {}
-                _ = look_again.tick() => relay.look_again(self.node.reports()),
-                _ = often.tick() => {
+                Some(_) = in_flight.join_next() => {}
+                _ = recheck.tick() => relay.look_again(self.node.reports()),
+                _ = interval.tick() => {
                     if let Some(leader) = leader {
                         relay.report(leader).await;
                     }

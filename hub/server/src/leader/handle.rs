@@ -1,4 +1,6 @@
-//! How the rest of the hub reaches the leader: bounded, and coalesced where only the newest counts.
+//! The handle through which other components send commands and reports to the leader loop.
+//!
+//! Both queues are bounded, and only the newest report per cluster and bundle is kept.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,33 +14,29 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use super::Answer;
 use super::publisher::{Missing, Prepared};
 
-/// What was done.
+/// The result of an applied command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Done {
-    /// Index of the entry.
+    /// Index of the log entry.
     pub index: u64,
-    /// What was done, for operators.
+    /// The result, for operators.
     pub message: String,
 }
 
-/// Why something was not done.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// Too much waits already.
-    #[error("too many commands wait at the hub; try again in a moment")]
+    #[error("the hub's command queue is full; try again in a moment")]
     Busy,
-    /// The hub is going away.
     #[error("the hub is stopping; try again")]
     Stopped,
-    /// Nobody knows what became of it.
-    #[error("the hub has no leader at the moment, or is changing it; try again")]
+    /// The command may or may not have been applied.
+    #[error("the hub has no leader, or an election is in progress; try again")]
     Leaderless,
-    /// It cannot be done, in words that say what to do next.
+    /// Fleet rejected the command; the message is for operators.
     #[error("{0}")]
     Because(String),
 }
 
-/// Something for the leader.
 pub(super) enum Ask {
     Command(Command, Answer),
     Operate(Act, Answer),
@@ -47,7 +45,6 @@ pub(super) enum Ask {
     StopPlanning,
 }
 
-/// How the rest of the hub reaches the leader.
 #[derive(Clone)]
 pub struct Handle {
     asks: mpsc::Sender<Ask>,
@@ -66,55 +63,46 @@ impl Handle {
         (Self { asks, reports: Arc::clone(&reports), missing, leading }, taken, reports)
     }
 
-    /// How often this replica has begun to lead, while it does: who reads sources does so once for each.
+    /// `Some(n)` during this replica's nth term as leader, otherwise `None`.
     #[must_use]
     pub fn leading(&self) -> watch::Receiver<Option<u64>> {
         self.leading.clone()
     }
 
-    /// Brings a command into the log.
-    ///
-    /// # Errors
-    /// Fleet refused it, or the hub stops.
+    /// Proposes a command and waits until it is applied.
     pub async fn command(&self, command: Command) -> Result<Done, Refused> {
         self.ask(|answer| Ask::Command(command, answer)).await
     }
 
-    /// Brings an operator's act into the log.
-    ///
-    /// # Errors
-    /// Fleet refused it, too much waits, or the hub stops.
+    /// Like [`Self::command`], but fails with `Busy` if too many operator requests are queued.
     pub async fn operate(&self, act: Act) -> Result<Done, Refused> {
         self.ask(|answer| Ask::Operate(act, answer)).await
     }
 
-    /// A source's head was read, and what is new of it rendered and stored.
-    ///
-    /// # Errors
-    /// The hub stops.
+    /// Submits a rendered commit for publishing.
     pub async fn prepared(&self, prepared: Arc<Prepared>) -> Result<(), Refused> {
         self.asks.send(Ask::Prepared(prepared)).await.map_err(|_| Refused::Stopped)
     }
 
-    /// What was read of a source under this name is not published any more.
+    /// Discards the commit last submitted for a source.
     pub async fn forget(&self, source: &str) {
-        // A leader that is gone publishes nothing either.
+        // A stopped loop publishes nothing, so the error does not matter.
         let _ = self.asks.send(Ask::Forget(source.to_owned())).await;
     }
 
-    /// What is to be rendered beside what sources have prepared, whenever it changes.
+    /// The additional renderings that the publisher needs from each source.
     #[must_use]
     pub fn missing(&self) -> watch::Receiver<Missing> {
         self.missing.clone()
     }
 
-    /// A spoke holds more than this hub ever said: nothing is planned from here on.
+    /// Stops all planning, because a spoke has a newer generation than this hub ever issued.
     pub async fn stop_planning(&self) {
-        // A leader that is gone plans nothing either.
+        // A stopped loop plans nothing, so the error does not matter.
         let _ = self.asks.send(Ask::StopPlanning).await;
     }
 
-    /// Brings a report to the leader; waits while too many wait there.
+    /// Queues a report; waits while the queue is full.
     pub async fn report(&self, cluster: &str, session: SessionId, report: Report, at: Instant) {
         self.reports.put(cluster, session, report, at).await;
     }
@@ -128,16 +116,14 @@ impl Handle {
 
 type Waiting = BTreeMap<(String, String), Waits>;
 
-/// A report that waits.
 pub(super) struct Waits {
-    /// The session in which it holds.
     pub(super) session: SessionId,
     pub(super) report: Report,
-    /// When the oldest news arrived that was not told.
+    /// When the oldest report that this one replaced arrived.
     pub(super) since: Instant,
 }
 
-/// Reports on their way to the leader: one for each cluster and bundle, the newest.
+/// The newest pending report for each cluster and bundle.
 #[derive(Default)]
 pub(super) struct Reports {
     waiting: Mutex<Waiting>,
@@ -148,7 +134,7 @@ pub(super) struct Reports {
 impl Reports {
     async fn put(&self, cluster: &str, session: SessionId, report: Report, at: Instant) {
         loop {
-            // Registered before the look, so that room made in between is not missed.
+            // Register before checking, so that a `take` in between is not missed.
             let room = self.room.notified();
             {
                 let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
@@ -168,7 +154,6 @@ impl Reports {
         }
     }
 
-    /// All that wait.
     pub(super) fn take(&self) -> Waiting {
         let taken = std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
         if !taken.is_empty() {
@@ -177,7 +162,7 @@ impl Reports {
         taken
     }
 
-    /// Resolves once some wait.
+    /// Resolves when a report has been queued.
     pub(super) async fn some(&self) {
         self.some.notified().await;
     }
@@ -210,13 +195,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_newest_report_of_a_pair_wins() {
+    async fn keeps_newest_report_per_cluster_and_bundle() {
         let reports = Reports::default();
         let now = Instant::now();
         let session = |number| SessionId { incarnation: 1, number };
         reports.put("a", session(2), report("main/x", 1), now).await;
         reports.put("a", session(2), report("main/x", 2), now).await;
-        // One that another replica brought late.
+        // A report from an older session, forwarded late by another replica.
         reports.put("a", session(1), report("main/x", 3), now).await;
         reports.put("b", session(1), report("main/x", 1), now).await;
         reports.some().await;
@@ -227,7 +212,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_queue_makes_newcomers_wait_but_takes_news_of_what_it_holds() {
+    async fn full_queue_blocks_new_keys_but_accepts_updates() {
         let reports = Arc::new(Reports::default());
         let (now, session) = (Instant::now(), SessionId::default());
         for n in 0..limits::REPORTS_WAITING_MAX {

@@ -1,4 +1,6 @@
-//! What the leader sees beside the log: who is heard, what time it is, and when clusters may be touched.
+//! Samples the planner inputs that are not in the log: cluster connectivity, clocks and maintenance windows.
+//!
+//! The leader shares the result with the other replicas, so that each of them can explain why a cluster is waiting.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,27 +19,26 @@ use crate::bodies::Bodies;
 use crate::node::{Node, unix_millis};
 use crate::replicas::Replicas;
 
-/// How often it looks while rollouts are under way.
+/// The sampling interval while a rollout is active.
 pub(super) const OFTEN: Duration = Duration::from_secs(1);
 
-/// What it remembers from one look to the next.
 #[derive(Default)]
 pub(super) struct Lookout {
     hearing: Hearing,
     looked: Option<Instant>,
     catalogs: BTreeMap<Digest, Arc<Catalog>>,
-    /// Bundles in whose rollouts nothing that is seen changes anything, as they were when that was found out.
+    /// Bundles without an active rollout. An entry is valid as long as the bundle is the same `Arc`.
     quiet: BTreeMap<String, Arc<Bundle>>,
     was_impaired: bool,
     was_apart: bool,
 }
 
 impl Lookout {
-    /// Looks, where rollouts are under way and the last look is a while ago. Whether they are.
+    /// Takes a sample if one is due. Returns whether any rollout is active.
     pub(super) fn look(
         &mut self,
         fleet: &Fleet,
-        waiting: &mut Waiting,
+        queue: &mut Waiting,
         (node, replicas, bodies): (&Node, &Replicas, &Bodies),
         now_mono_millis: u64,
     ) -> bool {
@@ -62,20 +63,20 @@ impl Lookout {
             (known.number, contact)
         });
         let is_replica_lost = replicas.others().iter().any(|member| node.others().heard(member.id).is_none());
-        let heard = self.hearing.listen(contacts, explained, is_replica_lost, now_mono_millis);
-        self.say_impaired(heard.is_impaired, heard.away.len());
-        // A clock that is behind the log, or far from the others, may be any.
-        let most = limits::CLOCKS_APART_SECS_MAX * 1_000;
-        let is_apart = fleet.at_unix_millis > now + most || node.others().clocks_apart_millis() > most;
-        self.say_apart(is_apart);
-        let minute = (!is_apart).then_some(now / 60_000);
+        let liveness = self.hearing.listen(contacts, explained, is_replica_lost, now_mono_millis);
+        self.say_impaired(liveness.is_impaired, liveness.away.len());
+        // A clock that is behind the log or far from the other replicas' clocks cannot be trusted.
+        let max_skew = limits::CLOCKS_APART_SECS_MAX * 1_000;
+        let is_skewed = fleet.at_unix_millis > now + max_skew || node.others().clocks_apart_millis() > max_skew;
+        self.say_apart(is_skewed);
+        let minute = (!is_skewed).then_some(now / 60_000);
         self.read(fleet, bodies);
         let maintenance = planner::maintenance(fleet, self.catalogs.values().map(|catalog| &**catalog));
-        waiting.look_around(fleet, heard, Arc::new(maintenance), minute);
+        queue.look_around(fleet, liveness, Arc::new(maintenance), minute);
         true
     }
 
-    /// Whether any rollout may change by what is seen. Only bundles that changed are looked into: it is asked with every entry.
+    /// Whether a sample could affect any rollout. Runs for every entry, so it examines only bundles that changed.
     fn has_news(&mut self, fleet: &Fleet) -> bool {
         self.quiet.retain(|name, _| fleet.bundles.contains_key(name));
         fleet.bundles.iter().any(|(name, bundle)| {
@@ -90,7 +91,7 @@ impl Lookout {
         })
     }
 
-    /// The catalogs of the present heads, as they are stored: Git may be down.
+    /// Loads the current catalogs from the body store, which works while Git is unreachable.
     fn read(&mut self, fleet: &Fleet, bodies: &Bodies) {
         let heads = || fleet.sources.values().filter_map(|source| Some(source.head.as_ref()?.catalog));
         self.catalogs.retain(|digest, _| heads().any(|head| head == *digest));
@@ -105,15 +106,15 @@ impl Lookout {
             return;
         }
         if is_impaired {
-            warn!(away, "many clusters fell silent together: rollouts wait, since it may be the hub's own fault");
+            warn!(away, "many clusters disconnected at once, so the fault may be at the hub; rollouts are paused");
         } else {
-            info!(away, "rollouts go on: silence counts for what it is");
+            info!(away, "rollouts resumed; disconnected clusters are treated as offline again");
         }
     }
 
-    fn say_apart(&mut self, is_apart: bool) {
-        if !std::mem::replace(&mut self.was_apart, is_apart) && is_apart {
-            warn!("the clocks of the hub differ: maintenance windows count as closed until they agree; mind NTP");
+    fn say_apart(&mut self, is_skewed: bool) {
+        if !std::mem::replace(&mut self.was_apart, is_skewed) && is_skewed {
+            warn!("clock skew between hub replicas: maintenance windows count as closed until they agree; check NTP");
         }
     }
 }
@@ -126,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bundle_is_looked_into_again_once_it_changed() {
+    fn rechecks_bundle_after_it_changes() {
         let rollout = |state| Rollout {
             state,
             ..Rollout::new(1, Digest::default(), Digest::default(), RolloutPolicySpec::built_in())

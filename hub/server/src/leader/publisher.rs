@@ -1,6 +1,7 @@
-//! From what sources want to the commands that say so: declarations first, since goals name
-//! clusters by number, then goals. It runs again when a source has a new head, and when clusters
-//! join, leave or get other labels.
+//! Turns prepared commits into log commands.
+//!
+//! Cluster declarations come first, because goals refer to clusters by number. Goals are recomputed when a source has a
+//! new commit and when clusters join, leave or change labels.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -27,46 +28,36 @@ use crate::metrics::Metrics;
 use crate::node::{Node, unix_millis};
 use crate::source::ROOT;
 
-/// A source's head, read and rendered. Its bodies are durable.
+/// A source's head commit, parsed and rendered. Its bodies are durable.
 #[derive(Clone)]
 pub struct Prepared {
-    /// Name of the source.
     pub source: String,
-    /// The commit.
     pub commit: String,
-    /// What it declares.
     pub catalog: Arc<Catalog>,
-    /// Digest of the catalog's body.
     pub catalog_digest: Digest,
-    /// What its bundles are rendered from.
+    /// The render recipes of its bundles.
     pub wanted: Arc<desired::Wanted>,
-    /// What was rendered.
     pub renderings: Renderings,
-    /// The programs that rendered.
+    /// The Helm and Kustomize versions used.
     pub tools: Tools,
-    /// What is wrong with it, as far as no cluster plays a part.
+    /// Defects that do not depend on a cluster.
     pub defects: Vec<Defect>,
-    /// What is worth knowing of its renderings.
     pub notes: Vec<Noted>,
 }
 
-/// What goals need beside what was rendered, by source.
+/// The renderings that goals still need, by source.
 pub type Missing = BTreeMap<String, Asked>;
 
-/// What the goals of one head need.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Asked {
-    /// Its commit.
     pub commit: String,
-    /// What else is to be rendered.
     pub inputs: Arc<Vec<RenderInput>>,
 }
 
-/// Renderings of one command, so that it stays far below the limit of an entry.
+/// Keeps a command far below the size limit of an entry.
 const RENDERINGS_PER_COMMAND: usize = 400;
 const _: () = assert!(RENDERINGS_PER_COMMAND * 2 * 40 < limits::ENTRY_BYTES_MAX);
 
-/// Brings heads and clusters together.
 pub(super) struct Publisher {
     bodies: Arc<Bodies>,
     node: Arc<Node>,
@@ -74,19 +65,19 @@ pub(super) struct Publisher {
     guard: Guard,
     heads: BTreeMap<String, Arc<Prepared>>,
     dirty: BTreeSet<String>,
-    /// Sources of which the head could not be published; they are tried again.
+    /// Sources whose commit could not be published and will be retried.
     failed: BTreeSet<String>,
-    /// The source that had its turn last.
+    /// The source served last, for round-robin order.
     turn: String,
-    /// The clusters that the last goals were made for.
+    /// The clusters for which goals were last computed.
     clusters: OrdMap<String, Cluster>,
-    /// Commands on their way, and the source that they speak of.
+    /// The source whose commands are in flight, and how many remain.
     under_way: Option<(String, usize)>,
-    /// What the goals on their way were made from.
+    /// The inputs of the goals in flight.
     pending: Option<(String, Arc<Made>)>,
-    /// What the goals of each source were made from that are in Fleet.
+    /// The inputs of the goals now in Fleet, by source.
     last: BTreeMap<String, Arc<Made>>,
-    /// Tells those who follow sources what else to render.
+    /// Requests additional renderings from the source pollers.
     missing: watch::Sender<Missing>,
 }
 
@@ -115,12 +106,11 @@ impl Publisher {
         }
     }
 
-    /// A source has a new head.
     pub(super) fn prepared(&mut self, prepared: Arc<Prepared>) {
         let source = prepared.source.clone();
         if source != ROOT && !self.heads.contains_key(ROOT) {
-            // Its followers say why it was not, where they know.
-            let reason = format!("it waits for {ROOT}, which says what clusters there are, to be read");
+            // If the poller has a more specific error, status shows that instead.
+            let reason = format!("waiting for the root source {ROOT}, which declares the clusters, to be read");
             self.node.source(&source, |state| state.unpublished = Some(reason));
         }
         let before = self.heads.insert(source.clone(), Arc::clone(&prepared));
@@ -129,7 +119,7 @@ impl Publisher {
                 && before.catalog.variable_sets == prepared.catalog.variable_sets
                 && before.catalog.health_checks == prepared.catalog.health_checks
         };
-        // What one source says of clusters counts for the bundles of all.
+        // Clusters, variable sets and health checks affect the bundles of every source.
         if before.is_some_and(|before| is_same(&before)) {
             self.dirty.insert(source);
         } else {
@@ -137,7 +127,7 @@ impl Publisher {
         }
     }
 
-    /// A source lies elsewhere now, or is gone: its head of before counts no more.
+    /// Discards a source's commit, because the source was moved or removed.
     pub(super) fn forget(&mut self, source: &str) {
         self.heads.remove(source);
         self.last.remove(source);
@@ -146,18 +136,17 @@ impl Publisher {
         self.metrics.forget(source);
     }
 
-    /// Tries again what could not be published.
     pub(super) fn retry(&mut self) {
         self.dirty.append(&mut self.failed);
     }
 
-    /// The commands to bring into the log now, if any.
+    /// The next commands to propose, if any.
     pub(super) async fn next(&mut self, state: &State) -> Result<Option<Vec<Command>>, String> {
         if self.under_way.is_some() {
             return Ok(None);
         }
         self.look_at(&state.fleet().clusters);
-        // One that has nothing to say must not keep the others waiting.
+        // Move on to the next source if one produces no commands.
         while let Some(source) = self.ready() {
             self.turn.clone_from(&source);
             let made = self.commands_of(source, state).await?;
@@ -168,14 +157,14 @@ impl Publisher {
         Ok(None)
     }
 
-    /// A source to look at. What the root says of clusters counts for the bundles of all: without
-    /// it, others would get wrong variables.
+    /// The next dirty source. Others wait for the root, because without its cluster declarations they would get wrong
+    /// variables.
     fn ready(&self) -> Option<String> {
         let is_ready = |source: &&String| *source == ROOT || self.heads.contains_key(ROOT);
         in_turn(&self.dirty, &self.turn).find(is_ready).cloned()
     }
 
-    /// What one source has to say; it is dirty no more, but where clusters must be declared first.
+    /// Computes a source's commands. The source stays dirty if clusters must be declared first.
     async fn commands_of(&mut self, source: String, state: &State) -> Result<Option<Vec<Command>>, String> {
         let Some(head) = self.heads.get(&source).cloned() else {
             self.dirty.remove(&source);
@@ -184,10 +173,10 @@ impl Publisher {
         let (bodies, guard, work) = (Arc::clone(&self.bodies), self.guard.clone(), state.clone());
         let (all, last) = (self.catalogs(), self.last.get(&source).cloned());
         let made = spawn_blocking(move || say(work.fleet(), head, all, &bodies, &guard, last.as_deref())).await;
-        let made = made.map_err(|_| "publishing panicked: this is a defect of drover-hub".to_owned())?;
+        let made = made.map_err(|_| "publishing panicked; this is a bug in drover-hub".to_owned())?;
         match made {
             Ok(Said::Declaration(command)) => {
-                // The goals come once the clusters have their numbers.
+                // Goals follow once the clusters have their numbers.
                 self.under_way = Some((source, 1));
                 Ok(Some(vec![*command]))
             }
@@ -214,21 +203,21 @@ impl Publisher {
         }
     }
 
-    /// An entry was answered.
+    /// Records the result of a proposed entry.
     pub(super) fn settled(&mut self, entry: &Entry, error: Option<&Refused>) {
         let ours = entry.commands.iter().filter(|command| is_ours(command)).count();
-        let Some((source, left)) = self.under_way.take() else { return };
-        let left = left.saturating_sub(ours);
+        let Some((source, remaining)) = self.under_way.take() else { return };
+        let remaining = remaining.saturating_sub(ours);
         if let Some(refused) = error.filter(|_| ours > 0) {
             self.dirty.remove(&source);
             self.failed(&source, &refused.to_string());
-        } else if left == 0 {
+        } else if remaining == 0 {
             self.took_effect(&source);
         }
-        if left == 0 && !self.dirty.contains(&source) && !self.failed.contains(&source) {
+        if remaining == 0 && !self.dirty.contains(&source) && !self.failed.contains(&source) {
             self.published(&source);
         }
-        self.under_way = (left > 0).then_some((source, left));
+        self.under_way = (remaining > 0).then_some((source, remaining));
     }
 
     /// The catalogs of all sources, the root's first.
@@ -250,16 +239,16 @@ impl Publisher {
     }
 
     fn failed(&mut self, source: &str, reason: &str) {
-        // What is in Fleet now, nobody knows.
+        // It is unknown which of the commands took effect.
         self.last.remove(source);
         self.pending = None;
-        error!(source, reason, "the head could not be published; it is tried again");
+        error!(source, reason, "cannot publish the commit; will retry");
         self.failed.insert(source.to_owned());
-        let reason = format!("its head could not be published: {reason}");
+        let reason = format!("cannot publish the commit: {reason}");
         self.node.source(source, |state| state.unpublished = Some(reason));
     }
 
-    /// What was on its way is in Fleet, whatever came meanwhile.
+    /// Records that the goals in flight are now in Fleet.
     fn took_effect(&mut self, source: &str) {
         if let Some((_, made)) = self.pending.take_if(|(pending, _)| pending == source) {
             self.last.insert(source.to_owned(), made);
@@ -272,8 +261,8 @@ impl Publisher {
         }
     }
 
-    /// Forgets renderings once there are far more than the present heads need. While a head was
-    /// not read yet, nobody knows what it needs.
+    /// Drops cached renderings once there are far more than the current commits need. Waits until every source has been
+    /// read, because its needs are unknown before that.
     fn collect(&self, fleet: &Fleet) -> Vec<Command> {
         if fleet.sources.keys().any(|source| !self.heads.contains_key(source)) {
             return Vec::new();
@@ -288,11 +277,11 @@ impl Publisher {
         parts.map(|part| Command::Collect { renderings: part.to_vec() }).collect()
     }
 
-    /// All goals are worked out again where a change of clusters can change them.
+    /// Marks every source dirty if the clusters changed in a way that can affect goals.
     fn look_at(&mut self, clusters: &OrdMap<String, Cluster>) {
         let changed = self.clusters.diff(clusters).any(|change| match change {
             DiffItem::Add(_, one) | DiffItem::Remove(_, one) => facts(one).is_some(),
-            // One that said after a recovery what it holds may have brought bundles that its source must judge.
+            // After a recovery, a resynced cluster may have reported bundles that their source must evaluate.
             DiffItem::Update { old: (_, old), new: (_, new) } => {
                 facts(old) != facts(new) || old.counted_in != new.counted_in
             }
@@ -304,8 +293,7 @@ impl Publisher {
     }
 }
 
-/// The sources after the one that had its turn last, and then from the first: one that always has news
-/// keeps nobody else waiting.
+/// Round-robin order, starting after `last`, so that a busy source cannot starve the others.
 fn in_turn<'a>(sources: &'a BTreeSet<String>, last: &'a str) -> impl Iterator<Item = &'a String> {
     let after = (Bound::Excluded(last), Bound::Unbounded);
     sources.range::<str, _>(after).chain(sources.range::<str, _>((Bound::Unbounded, Bound::Included(last))))
@@ -316,13 +304,12 @@ fn is_ours(command: &Command) -> bool {
     matches!(command, Declare { .. } | Rendered { .. } | Collect { .. } | Heads(_) | Goal(_) | Publish(_))
 }
 
-/// What of a cluster selectors see; `None` where nothing may be assigned to it.
+/// The cluster's number and labels; `None` if nothing may be assigned to it.
 fn facts(cluster: &Cluster) -> Option<(u32, BTreeMap<String, String>)> {
     let counts = cluster.is_assignable() && !cluster.declaration_removed;
     counts.then(|| (cluster.number, cluster.labels()))
 }
 
-/// The clusters that anything may be assigned to.
 pub fn assignable(fleet: &Fleet) -> impl Iterator<Item = ClusterFacts> {
     fleet.clusters.iter().filter_map(|(name, cluster)| {
         let (number, labels) = facts(cluster)?;
@@ -330,22 +317,21 @@ pub fn assignable(fleet: &Fleet) -> impl Iterator<Item = ClusterFacts> {
     })
 }
 
-/// What the goals of a source were made from.
+/// The inputs from which a source's goals were computed.
 #[derive(Clone)]
 struct Made {
     head: Arc<Prepared>,
     all: Vec<Arc<Catalog>>,
     clusters: Vec<ClusterFacts>,
-    /// The bundles that have them.
+    /// The bundles that have goals.
     bundles: BTreeSet<String>,
-    /// Defects of the head, without notes.
+    /// The number of defects, excluding notes.
     wrong: usize,
 }
 
-/// What a source has to say.
 enum Said {
     Declaration(Box<Command>),
-    /// With what is to be rendered before these are whole.
+    /// `missing` must be rendered before the goals are complete.
     Goals {
         commands: Vec<Command>,
         missing: Vec<RenderInput>,
@@ -365,17 +351,18 @@ fn say(
     if let Some(command) = publish::declare(fleet, &head.source, &declared) {
         return Ok(Said::Declaration(Box::new(command)));
     }
-    // Whether a cluster has room is told from all bundles together, where there are that many.
-    let fresh = head.catalog.bundles.keys().filter(|name| !fleet.bundles.contains_key(*name)).count();
-    let is_roomy = fleet.bundles.len() + fresh <= limits::BUNDLES_PER_CLUSTER_MAX;
+    // The per-cluster bundle limit needs the goals of all bundles, but only if the fleet has enough bundles to exceed
+    // it.
+    let new_items = head.catalog.bundles.keys().filter(|name| !fleet.bundles.contains_key(*name)).count();
+    let is_below_limit = fleet.bundles.len() + new_items <= limits::BUNDLES_PER_CLUSTER_MAX;
     let mut made = Made { head, all, clusters: assignable(fleet).collect(), bundles: BTreeSet::new(), wrong: 0 };
     let common = made.common();
-    let before = last.filter(|_| is_roomy).map(|last| (last, last.common()));
+    let before = last.filter(|_| is_below_limit).map(|last| (last, last.common()));
     let last =
         before.as_ref().map(|(last, common)| desired::Last { inputs: last.inputs(common), bundles: &last.bundles });
     let mut goals = desired::goals_after(made.inputs(&common), guard, last);
     let missing = std::mem::take(&mut goals.missing);
-    if !is_roomy {
+    if !is_below_limit {
         hold_crowded(fleet, &made.head.catalog, &mut goals);
     }
     let bundles = goals.bundles.keys().chain(&goals.same).cloned().collect();
@@ -406,11 +393,11 @@ impl Made {
     }
 }
 
-/// Holds the bundles for which a cluster that they select has no room.
+/// Holds bundles that would put a cluster over its bundle limit.
 fn hold_crowded(fleet: &Fleet, catalog: &Catalog, goals: &mut Goals) {
     for name in publish::crowded(fleet, goals) {
         let max = limits::BUNDLES_PER_CLUSTER_MAX;
-        let message = format!("a cluster that it selects would run more than {max} bundles; select fewer clusters");
+        let message = format!("a selected cluster would run more than {max} bundles; select fewer clusters");
         if let Some(item) = catalog.bundles.get(&name) {
             goals.defects.push(item.defect("spec.targets", message.clone()).holding(&name));
         }
@@ -420,23 +407,23 @@ fn hold_crowded(fleet: &Fleet, catalog: &Catalog, goals: &mut Goals) {
     goals.await_successors(catalog);
 }
 
-/// What was rendered and the log does not know yet.
+/// Commands that record renderings not yet in the log.
 fn rendered(fleet: &Fleet, prepared: &Prepared) -> Vec<Command> {
-    let fresh: Vec<(Digest, Digest)> = prepared
+    let new_items: Vec<(Digest, Digest)> = prepared
         .renderings
         .done
         .iter()
         .filter(|(input, rendering)| fleet.renderings.get(*input) != Some(&rendering.variant))
         .map(|(input, rendering)| (*input, rendering.variant))
         .collect();
-    fresh.chunks(RENDERINGS_PER_COMMAND).map(|chunk| Command::Rendered { renderings: chunk.to_vec() }).collect()
+    new_items.chunks(RENDERINGS_PER_COMMAND).map(|chunk| Command::Rendered { renderings: chunk.to_vec() }).collect()
 }
 
-/// Stores the bodies that the goals name, and gives what to publish.
+/// Stores the bodies that the goals reference, and returns the head to publish.
 fn store(made: &Made, goals: Goals, defects: &Defects, bodies: &Bodies) -> Result<Head, hub_store::StoreError> {
     let prepared = &made.head;
     let gap = goals.gap(&prepared.catalog, &made.clusters);
-    // Writing plain lists to memory has no way to fail; an empty body would not decode.
+    // Serializing to memory cannot fail, and an empty body would be rejected on decoding.
     let defects = serde_json::to_vec(defects).unwrap_or_default();
     let defects_digest = Digest::of(&defects);
     let mut put = vec![(defects_digest, Kind::Catalog, defects)];
@@ -462,7 +449,7 @@ fn store(made: &Made, goals: Goals, defects: &Defects, bodies: &Bodies) -> Resul
         catalog: prepared.catalog_digest,
         defects: defects_digest,
         bundles,
-        // What is the same stays what it is as well.
+        // Unchanged bundles keep their goals, like held ones.
         held: goals.held.into_keys().chain(goals.same).chain(goals.awaited.into_keys()).collect(),
         gap,
     })
@@ -473,7 +460,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_source_has_its_turn() {
+    fn serves_sources_round_robin() {
         let sources: BTreeSet<String> = ["a", "b", "main"].map(str::to_owned).into();
         let turns = |last: &str| in_turn(&sources, last).map(|name| &**name).collect::<Vec<_>>().join(" ");
         assert_eq!(turns(""), "a b main");

@@ -1,4 +1,4 @@
-//! What the other replicas said that they remember.
+//! Stores the status received from the other replicas.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,38 +10,37 @@ use proto_model::Report;
 use super::{SourceState, unix_millis};
 use crate::replicas::Mark;
 
-/// What a replica remembers of one cluster.
+/// One replica's status for one cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Remembered {
-    /// The last session that was opened there.
+    /// The last session opened on that replica.
     pub session: SessionId,
-    /// The connection.
     pub connection: Connection,
-    /// The last report of each bundle, and since when it is so.
+    /// By bundle, the last report and when its state was first reported.
     pub reports: BTreeMap<String, (Arc<Report>, u64)>,
 }
 
-/// The memories of all other replicas, by id.
+/// Status by replica id.
 #[derive(Debug, Default)]
 pub struct Others(Mutex<BTreeMap<u64, Memory>>);
 
 #[derive(Debug, Default)]
 struct Memory {
     clusters: BTreeMap<String, Remembered>,
-    /// Where it leads.
+    /// Set only for the leader.
     sources: Option<BTreeMap<String, SourceState>>,
-    /// The last entry that it has applied, while it is heard.
+    /// `None` while the replica is unreachable.
     applied_index: Option<u64>,
-    /// What it made of the log, the last time that it said so.
+    /// Its latest state digest.
     mark: Option<Mark>,
-    /// The level of behaviour that it supports.
+    /// The highest feature level that it supports.
     level: u32,
-    /// How far its clock was from this one's when it spoke last, in milliseconds.
+    /// The clock difference at its last message.
     apart_millis: u64,
 }
 
 impl Others {
-    /// A replica said more.
+    /// Merges an incremental update.
     pub fn take(
         &self,
         replica: u64,
@@ -50,97 +49,93 @@ impl Others {
         applied_index: u64,
     ) {
         let mut all = self.lock();
-        let memory = all.entry(replica).or_default();
-        memory.clusters.extend(clusters);
-        memory.sources = sources;
-        memory.applied_index = Some(applied_index);
+        let status = all.entry(replica).or_default();
+        status.clusters.extend(clusters);
+        status.sources = sources;
+        status.applied_index = Some(applied_index);
     }
 
-    /// A replica said what it made of the log.
     pub fn note(&self, replica: u64, mark: Mark) {
         self.lock().entry(replica).or_default().mark = Some(mark);
     }
 
-    /// A replica said which level of behaviour it supports.
     pub fn support(&self, replica: u64, level: u32) {
         self.lock().entry(replica).or_default().level = level;
     }
 
-    /// A replica said what time it is there.
     pub fn note_clock(&self, replica: u64, theirs_unix_millis: u64) {
         let apart_millis = theirs_unix_millis.abs_diff(unix_millis());
         self.lock().entry(replica).or_default().apart_millis = apart_millis;
     }
 
-    /// How far the clocks of those that are heard are from this one's, at most, in milliseconds.
+    /// The largest clock difference to a reachable replica.
     #[must_use]
     pub fn clocks_apart_millis(&self) -> u64 {
         let all = self.lock();
-        let heard = all.values().filter(|memory| memory.applied_index.is_some());
-        heard.map(|memory| memory.apart_millis).max().unwrap_or_default()
+        let reachable = all.values().filter(|status| status.applied_index.is_some());
+        reachable.map(|status| status.apart_millis).max().unwrap_or_default()
     }
 
-    /// The level of behaviour that a replica supports; `None` where it is not heard.
+    /// The highest feature level that a replica supports; `None` if it is unreachable.
     #[must_use]
     pub fn level(&self, replica: u64) -> Option<u32> {
         let all = self.lock();
-        all.get(&replica).filter(|memory| memory.applied_index.is_some()).map(|memory| memory.level)
+        all.get(&replica).filter(|status| status.applied_index.is_some()).map(|status| status.level)
     }
 
-    /// What the others made of the log, each the last time that it said so.
+    /// The latest state digest of each replica.
     #[must_use]
     pub fn marks(&self) -> Vec<Mark> {
-        self.lock().values().filter_map(|memory| memory.mark.clone()).collect()
+        self.lock().values().filter_map(|status| status.mark.clone()).collect()
     }
 
-    /// The last entry that a replica has applied, and how many streams stand there; `None` where it is not heard.
+    /// A replica's applied index and number of connected spokes; `None` if it is unreachable.
     pub fn heard(&self, replica: u64) -> Option<(u64, u64)> {
         let all = self.lock();
-        let memory = all.get(&replica)?;
-        let streams = memory.clusters.values().filter(|one| one.connection.connected).count() as u64;
-        Some((memory.applied_index?, streams))
+        let status = all.get(&replica)?;
+        let streams = status.clusters.values().filter(|one| one.connection.connected).count() as u64;
+        Some((status.applied_index?, streams))
     }
 
-    /// A replica is heard no longer: its spokes may be anywhere.
+    /// Marks a replica as unreachable and its spokes as disconnected.
     pub fn lose(&self, replica: u64) {
-        if let Some(memory) = self.lock().get_mut(&replica) {
-            memory.sources = None;
-            memory.applied_index = None;
-            for one in memory.clusters.values_mut().filter(|one| one.connection.connected) {
+        if let Some(status) = self.lock().get_mut(&replica) {
+            status.sources = None;
+            status.applied_index = None;
+            for one in status.clusters.values_mut().filter(|one| one.connection.connected) {
                 one.connection.connected = false;
                 one.connection.seen_unix_millis = unix_millis();
             }
         }
     }
 
-    /// A replica is gone for good.
+    /// Drops a replica that was removed from the hub.
     pub fn forget(&self, replica: u64) {
         self.lock().remove(&replica);
     }
 
-    /// A cluster is no longer in the fleet.
     pub fn forget_cluster(&self, cluster: &str) {
-        self.lock().values_mut().for_each(|memory| drop(memory.clusters.remove(cluster)));
+        self.lock().values_mut().for_each(|status| drop(status.clusters.remove(cluster)));
     }
 
-    /// Looks at what is remembered of a cluster where it is attached, or was last; and at which replica that is.
-    pub fn of<T>(&self, cluster: &str, look: impl FnOnce(u64, &Remembered) -> T) -> Option<T> {
+    /// Calls `read` with the replica that has the cluster's latest session, and with its status there.
+    pub fn of<T>(&self, cluster: &str, read: impl FnOnce(u64, &Remembered) -> T) -> Option<T> {
         let all = self.lock();
-        let found = all.iter().filter_map(|(id, memory)| Some((*id, memory.clusters.get(cluster)?)));
+        let found = all.iter().filter_map(|(id, status)| Some((*id, status.clusters.get(cluster)?)));
         let (id, newest) = found.max_by_key(|(_, one)| one.session)?;
-        Some(look(id, newest))
+        Some(read(id, newest))
     }
 
-    /// How a source fares, as the leader says, where another replica leads.
+    /// A source's status, if another replica is the leader.
     #[must_use]
     pub fn source(&self, source: &str) -> Option<SourceState> {
-        self.lock().values().find_map(|memory| memory.sources.as_ref()?.get(source).cloned())
+        self.lock().values().find_map(|status| status.sources.as_ref()?.get(source).cloned())
     }
 
-    /// The sources that the leader speaks of, where another replica leads.
+    /// The leader's source names, if another replica is the leader.
     #[must_use]
     pub fn source_names(&self) -> Option<Vec<String>> {
-        self.lock().values().find_map(|memory| Some(memory.sources.as_ref()?.keys().cloned().collect()))
+        self.lock().values().find_map(|status| Some(status.sources.as_ref()?.keys().cloned().collect()))
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Memory>> {
@@ -161,14 +156,14 @@ mod tests {
     }
 
     #[test]
-    fn who_has_the_newest_stream_is_believed() {
+    fn newest_session_wins() {
         let others = Others::default();
         let at = |others: &Others| others.of("a", |id, one| (id, one.connection.connected));
         assert_eq!(at(&others), None);
         others.take(1, attached(4, true), None, 7);
         others.take(2, attached(5, true), None, 7);
         assert_eq!(at(&others), Some((2, true)));
-        // It was lost there, and the first one has not heard yet that its stream was replaced.
+        // The spoke disconnected from replica 2, and replica 1 has not yet noticed that its stream was replaced.
         others.take(2, attached(5, false), None, 7);
         assert_eq!(at(&others), Some((2, false)));
         others.lose(1);
@@ -177,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn sources_are_those_of_the_leader() {
+    fn source_status_comes_from_the_leader() {
         let others = Others::default();
         let state = SourceState { error: Some("no route".into()), ..SourceState::default() };
         others.take(1, Vec::new(), None, 7);

@@ -1,4 +1,4 @@
-//! What views ask of this memory.
+//! Implements the traits through which `hub_core`'s planner and status views read the [`StatusStore`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ impl Memory for Node {
             false => self.lock().get(cluster)?.connection.clone(),
         };
         if connection.connected {
-            // Liveness is the connection: its pings are the transport's, and it stands.
+            // HTTP/2 pings keep the connection alive, so a connected spoke counts as seen now.
             connection.seen_unix_millis = unix_millis();
         }
         (connection != Connection::default()).then_some(connection)

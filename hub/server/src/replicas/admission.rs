@@ -1,4 +1,4 @@
-//! How a new replica joins: it trades a token for the hub's keys, and the others learn where it is.
+//! Joins a new replica to a hub, by exchanging a replica token for the hub's keys.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -26,49 +26,41 @@ use crate::leader::Refused;
 
 const PREFIX: &str = "drvr1.";
 
-/// All that a new replica needs, as one string: `drvr1.` and base64url of JSON.
+/// Everything a new replica needs to join. Encoded as `drvr1.` followed by base64url JSON.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReplicaToken {
-    /// Where the replicas of the hub listen, `host:port`.
+    /// Addresses of the existing replicas, as `HOST:PORT`.
     pub addresses: Vec<String>,
-    /// The hub's CA certificate, PEM: it and no other is trusted.
+    /// The only CA certificate to trust, in PEM.
     pub ca: String,
-    /// Names the token at the hub.
     pub id: String,
-    /// Proves that the token was given to whoever presents it.
     pub secret: String,
 }
 
 impl ReplicaToken {
-    /// The token as one string.
     #[must_use]
     pub fn encode(&self) -> String {
-        // Writing plain texts to memory has no way to fail; an empty result would not parse.
+        // Serializing to memory cannot fail, and an empty result would be rejected on parsing.
         format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).unwrap_or_default()))
     }
 
-    /// Reads a token; white space around it is ignored.
-    ///
-    /// # Errors
-    /// The text is none, or names no address.
+    /// Ignores surrounding whitespace.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let body = text.trim().strip_prefix(PREFIX).filter(|body| body.len() <= limits::JOIN_TOKEN_BYTES_MAX);
         let json = body.and_then(|body| URL_SAFE_NO_PAD.decode(body).ok());
         let token: Option<Self> = json.and_then(|json| serde_json::from_slice(&json).ok());
-        let is_good = |token: &Self| !token.addresses.is_empty() && token.addresses.iter().all(|one| is_address(one));
-        token.filter(is_good).ok_or(Error::BadToken)
+        let is_valid = |token: &Self| !token.addresses.is_empty() && token.addresses.iter().all(|one| is_address(one));
+        token.filter(is_valid).ok_or(Error::BadToken)
     }
 }
 
-/// The service that new replicas call.
 #[derive(Clone)]
 pub struct Admission {
     hub: Arc<Hub>,
 }
 
 impl Admission {
-    /// The service of a hub.
     #[must_use]
     pub fn new(hub: Arc<Hub>) -> Self {
         Self { hub }
@@ -84,14 +76,14 @@ impl admission_server::Admission for Admission {
         let JoinRequest { token_id, secret, replica, address } = request.into_inner();
         let secret = Digest::of(secret.as_bytes());
         let is_known = |fleet: &Fleet| fleet.replica_tokens.get(&token_id).is_some_and(|known| known.secret == secret);
-        // One answer for an unknown token and a wrong secret: it helps nobody to guess.
+        // An unknown token and a wrong secret get the same error, so that token ids cannot be probed.
         if !self.hub.confirms(is_known).await? {
             return Err(Status::permission_denied(
-                "the replica token is not known here or has run out; make a new one with `drover hub add`",
+                "the replica token is unknown or expired; create a new one with `drover hub add`",
             ));
         }
         if !is_address(&address) || replica == 0 {
-            return Err(Status::invalid_argument("a replica needs an id and an address, HOST:PORT"));
+            return Err(Status::invalid_argument("a joining replica needs a non-zero id and a HOST:PORT address"));
         }
         let command = Command::JoinReplica { token: token_id, replica };
         self.hub.leader.command(command).await.map_err(|refused| match refused {
@@ -110,11 +102,8 @@ impl admission_server::Admission for Admission {
     }
 }
 
-/// Makes the directory of a replica that joins a hub, with a token. Interrupted, it can be called again with the
-/// directory removed, and another token.
-///
-/// # Errors
-/// The directory holds something, no replica of the hub can be reached, or the hub refuses.
+/// Creates the data directory of a joining replica and returns the hub id. After an interruption, remove the directory
+/// and use a new token.
 pub async fn join(dir: &Dir, advertise: &[String], token: &ReplicaToken) -> Result<String, Error> {
     let address = identity::begin(dir, advertise)?;
     let replica = crate::log::join(dir).await?;
@@ -122,8 +111,8 @@ pub async fn join(dir: &Dir, advertise: &[String], token: &ReplicaToken) -> Resu
     let mut reasons = Vec::new();
     for address in &token.addresses {
         match ask(address, token, request.clone()).await {
-            Ok(answer) => {
-                let JoinResponse { hub_id, roots, authority_key, mac_key } = answer;
+            Ok(response) => {
+                let JoinResponse { hub_id, roots, authority_key, mac_key } = response;
                 let keys = Keys { authority: authority_key.to_vec().into(), mac: mac_key.to_vec().into() };
                 identity::finish(dir, &hub_id, advertise, &roots, &keys, &SealingKey::create(&dir.sealing_key())?)?;
                 return Ok(hub_id);
@@ -150,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_one_string() {
+    fn token_round_trips_and_rejects_damage() {
         let token = ReplicaToken {
             addresses: vec!["hub-1:7443".into()],
             ca: "PEM".into(),
@@ -160,7 +149,7 @@ mod tests {
         let text = token.encode();
         assert_eq!(ReplicaToken::parse(&format!(" {text}\n")).unwrap().id, "t");
         assert!(ReplicaToken::parse(&text[..text.len() - 5]).is_err() && ReplicaToken::parse("drv1.x").is_err());
-        let nowhere = ReplicaToken { addresses: vec!["hub-1".into()], ..token };
-        assert!(ReplicaToken::parse(&nowhere.encode()).is_err());
+        let without_port = ReplicaToken { addresses: vec!["hub-1".into()], ..token };
+        assert!(ReplicaToken::parse(&without_port.encode()).is_err());
     }
 }

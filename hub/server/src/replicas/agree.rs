@@ -1,4 +1,4 @@
-//! Whether all replicas made the same of the log: each tells a digest of its Fleet now and then.
+//! Detects state divergence: replicas periodically compare digests of Fleet at the same revision.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,20 +10,17 @@ use tracing::error;
 
 use crate::hub::{Hub, stopping};
 
-/// Why a replica ends that stands alone.
-const ALONE: &str = "its state is another than that of more than half of the replicas, after the same entries: its disk \
-                     or memory is bad, or this is a defect of drover-hub; remove it, and join a new one in its place";
+const ALONE: &str = "this replica's state differs from the majority's after applying the same log entries. Its disk or memory is \
+     faulty, or this is a bug in drover-hub; remove the replica and join a new one";
 
-/// What a replica had made of the log at one point.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mark {
     revision: u64,
-    /// Another one may write the same state in another way.
     version: String,
     digest: Digest,
 }
 
-/// The last marks of this replica, oldest first.
+/// This replica's latest state digests, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Marks(Mutex<VecDeque<Mark>>);
 
@@ -52,51 +49,49 @@ impl From<Mark> for peer::Mark {
 }
 
 impl Mark {
-    /// `None`: it is none.
     pub(super) fn of(mark: &peer::Mark) -> Option<Self> {
         let digest = Digest(mark.digest.as_ref().try_into().ok()?);
         Some(Self { revision: mark.revision, version: mark.version.clone(), digest })
     }
 }
 
-/// What a comparison says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Same,
-    /// Another replica has another state; who is wrong is open, or it is that one.
+    /// Another replica's state differs, but no majority contradicts this one.
     Differs,
-    /// More than half of the replicas have another state than this one.
+    /// A majority agrees on a different state.
     Alone,
 }
 
-/// Compares this replica's marks with the newest of each other one, in a hub of so many.
+/// Compares this replica's digests with the latest one from each other replica. `replicas` is the size of the hub.
 fn compare(own: &[Mark], others: &[Mark], replicas: usize) -> Verdict {
     let is_other = |other: &&Mark| {
         let same = own.iter().find(|mark| (mark.revision, &mark.version) == (other.revision, &other.version));
         same.is_some_and(|mark| mark.digest != other.digest)
     };
     let differing: Vec<&Mark> = others.iter().filter(is_other).collect();
-    let with = |one: &&Mark| differing.iter().filter(|other| *other == one).count();
-    match differing.iter().map(with).max() {
+    let count_equal = |one: &&Mark| differing.iter().filter(|other| *other == one).count();
+    match differing.iter().map(count_equal).max() {
         None => Verdict::Same,
         Some(together) if together > replicas / 2 => Verdict::Alone,
         Some(_) => Verdict::Differs,
     }
 }
 
-/// Compares states until the hub stops. A replica that stands alone with its own ends: it would serve what was never
-/// agreed.
+/// Compares digests until the hub stops. Stops this replica if a majority contradicts it, because it would serve a
+/// state that was never agreed.
 pub async fn agree(hub: Arc<Hub>) {
-    let (mut heard, mut applied, mut stop) = (hub.node.changes(), hub.applied.clone(), hub.stop.clone());
+    let (mut changes, mut applied, mut stop) = (hub.node.changes(), hub.applied.clone(), hub.stop.clone());
     let mut before = Verdict::Same;
     loop {
         applied.mark_unchanged();
-        heard.mark_unchanged();
+        changes.mark_unchanged();
         let marks = &hub.replicas.marks;
         let is_new = |revision| marks.newest().is_none_or(|mark| mark.revision != revision);
         if let Some(fleet) = hub.state().marked().filter(|fleet| is_new(fleet.revision)) {
             let revision = fleet.revision;
-            // It is written out whole, which takes a while where the fleet is large.
+            // Encoding the whole state is slow for a large fleet.
             if let Ok(digest) = spawn_blocking(move || Digest::of(&fleet.encode())).await {
                 marks.add(Mark { revision, version: env!("CARGO_PKG_VERSION").to_owned(), digest });
                 hub.node.notify();
@@ -106,7 +101,8 @@ pub async fn agree(hub: Arc<Hub>) {
         hub.metrics.diverged.set(i64::from(verdict != Verdict::Same));
         if verdict != before && verdict != Verdict::Same {
             error!(
-                "this replica and another one made different states of the same log: this is no matter of being behind"
+                "state divergence: this replica and another one computed different states from the same log; \
+                     this is not replication lag"
             );
         }
         if verdict == Verdict::Alone {
@@ -115,7 +111,7 @@ pub async fn agree(hub: Arc<Hub>) {
         before = verdict;
         tokio::select! {
             _ = applied.changed() => {}
-            _ = heard.changed() => {}
+            _ = changes.changed() => {}
             () = stopping(&mut stop) => return,
         }
     }
@@ -130,23 +126,27 @@ mod tests {
     }
 
     #[test]
-    fn who_stands_alone_is_wrong() {
+    fn minority_replica_is_outvoted() {
         let own = [mark(1000, "a"), mark(2000, "b")];
-        let says = |others: &[Mark], replicas| compare(&own, others, replicas);
-        assert_eq!(says(&[], 3), Verdict::Same);
-        assert_eq!(says(&[mark(1000, "a"), mark(2000, "b")], 3), Verdict::Same);
-        assert_eq!(says(&[mark(3000, "c"), mark(3000, "c")], 3), Verdict::Same, "it is only behind");
-        assert_eq!(says(&[mark(2000, "x"), mark(2000, "b")], 3), Verdict::Differs, "the other one stands alone");
-        assert_eq!(says(&[mark(2000, "x"), mark(2000, "x")], 3), Verdict::Alone);
-        assert_eq!(says(&[mark(2000, "x"), mark(2000, "y")], 3), Verdict::Differs, "nobody knows who is right");
-        assert_eq!(says(&[mark(2000, "x")], 2), Verdict::Differs);
-        assert_eq!(says(&[mark(2000, "x"), mark(2000, "x")], 5), Verdict::Differs, "two of five");
+        let verdict = |others: &[Mark], replicas| compare(&own, others, replicas);
+        assert_eq!(verdict(&[], 3), Verdict::Same);
+        assert_eq!(verdict(&[mark(1000, "a"), mark(2000, "b")], 3), Verdict::Same);
+        assert_eq!(verdict(&[mark(3000, "c"), mark(3000, "c")], 3), Verdict::Same, "this replica is only behind");
+        assert_eq!(
+            verdict(&[mark(2000, "x"), mark(2000, "b")], 3),
+            Verdict::Differs,
+            "the other replica is in the minority"
+        );
+        assert_eq!(verdict(&[mark(2000, "x"), mark(2000, "x")], 3), Verdict::Alone);
+        assert_eq!(verdict(&[mark(2000, "x"), mark(2000, "y")], 3), Verdict::Differs, "no majority");
+        assert_eq!(verdict(&[mark(2000, "x")], 2), Verdict::Differs);
+        assert_eq!(verdict(&[mark(2000, "x"), mark(2000, "x")], 5), Verdict::Differs, "two of five");
         let later = Mark { version: "2".into(), ..mark(2000, "x") };
-        assert_eq!(says(&[later.clone(), later], 3), Verdict::Same, "in the middle of an upgrade");
+        assert_eq!(verdict(&[later.clone(), later], 3), Verdict::Same, "in the middle of an upgrade");
     }
 
     #[test]
-    fn the_last_marks_are_kept() {
+    fn keeps_only_the_latest_digests() {
         let marks = Marks::default();
         (1..=20).for_each(|revision| marks.add(mark(revision, "a")));
         assert_eq!((marks.all().len(), marks.newest()), (limits::AGREE_MARKS, Some(mark(20, "a"))));

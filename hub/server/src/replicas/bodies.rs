@@ -1,5 +1,6 @@
-//! Bodies among replicas: more than half have them before an entry names them, and what a replica misses it
-//! fetches from the others.
+//! Replicates bodies between replicas, and fetches the ones that this replica is missing.
+//!
+//! **Invariant:** a body is durable on a majority of voters before the entry that references it is proposed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,35 +25,35 @@ use crate::bodies::Bodies;
 use crate::collect;
 use crate::hub::{Hub, stopping};
 
-/// Wait before a replica that did not take bodies is tried again.
+/// Delay before resending bodies to a replica.
 const AGAIN: Duration = Duration::from_millis(limits::REPLICA_RETRY_MILLIS);
 
 impl Replicas {
-    /// Brings bodies that were stored here to the others. Returns once more than half of those that
-    /// vote have them durably; the rest get them too, or fetch them. Dropping it gives up.
+    /// Sends newly stored bodies to the other replicas, and returns once a majority of voters has them durably. The
+    /// rest receive them in the background or fetch them later. Dropping the future cancels the transfer.
     pub async fn share(&self, bodies: &Arc<Bodies>) {
         self.spread(bodies, bodies.take_fresh()).await;
     }
 
-    /// As [`Replicas::share`], of these.
-    pub async fn spread(&self, bodies: &Arc<Bodies>, these: Vec<Digest>) {
-        let fresh: Arc<[Digest]> = these.into();
+    /// Like [`Self::replicate_new`], for the given bodies.
+    pub async fn spread(&self, bodies: &Arc<Bodies>, digests: Vec<Digest>) {
+        let shared: Arc<[Digest]> = digests.into();
         let others = self.others();
-        if fresh.is_empty() || others.is_empty() {
+        if shared.is_empty() || others.is_empty() {
             return;
         }
         let voters = others.iter().filter(|member| member.votes).count() + 1;
-        // This one has them.
+        // This replica already has them.
         let mut needed = voters / 2;
         let mut tasks = JoinSet::new();
         for member in others {
-            let (this, bodies, fresh) = (self.clone(), Arc::clone(bodies), Arc::clone(&fresh));
+            let (this, bodies, shared) = (self.clone(), Arc::clone(bodies), Arc::clone(&shared));
             tasks.spawn(async move {
-                let (begun, mut was_told) = (Instant::now(), false);
-                while let Err(status) = this.bring(member.id, &bodies, &fresh).await {
-                    let is_slow = begun.elapsed() >= Duration::from_secs(limits::SPREAD_SLOW_SECS);
-                    if is_slow && !std::mem::replace(&mut was_told, true) {
-                        warn!(replica = %Id(member.id), reason = status.message(), "a replica takes no bodies; it is tried again");
+                let (started, mut was_logged) = (Instant::now(), false);
+                while let Err(status) = this.bring(member.id, &bodies, &shared).await {
+                    let is_slow = started.elapsed() >= Duration::from_secs(limits::SPREAD_SLOW_SECS);
+                    if is_slow && !std::mem::replace(&mut was_logged, true) {
+                        warn!(replica = %Id(member.id), reason = status.message(), "cannot send bodies to a replica; retrying");
                     }
                     tokio::time::sleep(AGAIN).await;
                 }
@@ -62,7 +63,7 @@ impl Replicas {
         while needed > 0 {
             match tasks.join_next().await {
                 Some(Ok(votes)) => needed -= usize::from(votes),
-                // A panic was told on stderr; without a quorum nothing may be named.
+                // A panic has been printed to stderr. Without a majority this must never return.
                 Some(Err(_)) => {}
                 None => return std::future::pending().await,
             }
@@ -71,7 +72,7 @@ impl Replicas {
         tokio::spawn(tokio::time::timeout(Duration::from_secs(limits::STRAGGLER_SECS_MAX), rest));
     }
 
-    /// Brings a replica those of some bodies that it misses.
+    /// Sends a replica those of `digests` that it is missing.
     async fn bring(&self, to: u64, bodies: &Arc<Bodies>, digests: &[Digest]) -> Result<(), Status> {
         for part in digests.chunks(limits::REPLICA_DIGESTS_MAX) {
             let mut client = self.client_for(to, Way::Bodies)?;
@@ -84,14 +85,14 @@ impl Replicas {
         Ok(())
     }
 
-    /// Fetches some bodies from one replica and stores them; gives those that it had.
+    /// Fetches and stores bodies from one replica. Returns the digests received.
     async fn fetch(&self, from: u64, bodies: &Arc<Bodies>, digests: &[Digest]) -> Result<BTreeSet<Digest>, Status> {
         let mut client = self.client_for(from, Way::Bodies)?;
         let stream = within(client.fetch(wire(digests))).await?.into_inner();
         store(Arc::clone(bodies), stream).await
     }
 
-    /// Fetches bodies from whoever has them; gives those that nobody had.
+    /// Tries each replica in turn. Returns the digests that none of them had.
     async fn fetch_anywhere(&self, bodies: &Arc<Bodies>, mut wanted: BTreeSet<Digest>) -> BTreeSet<Digest> {
         for Member { id, .. } in self.others() {
             let digests: Vec<Digest> = wanted.iter().copied().collect();
@@ -99,7 +100,7 @@ impl Replicas {
                 match self.fetch(id, bodies, part).await {
                     Ok(found) => wanted.retain(|digest| !found.contains(digest)),
                     Err(status) => {
-                        debug!(replica = %Id(id), reason = status.message(), "no bodies from a replica");
+                        debug!(replica = %Id(id), reason = status.message(), "cannot fetch bodies from a replica");
                         break;
                     }
                 }
@@ -112,20 +113,20 @@ impl Replicas {
     }
 }
 
-/// Keeps the bodies of this replica whole: those that the log names, and those that somebody looked for.
+/// Fetches missing bodies until the hub stops, and calls `on_fetched` when some have arrived.
 pub async fn fill(hub: Arc<Hub>) {
     let mut stop = hub.stop.clone();
-    // By then whoever published has given up on bringing them to one that was away.
-    let mut often = tokio::time::interval(Duration::from_secs(limits::STRAGGLER_SECS_MAX));
-    let (mut looked, mut sources) = (Instant::now(), OrdMap::new());
+    // After this long, the sender has stopped retrying a replica that was unreachable.
+    let mut interval = tokio::time::interval(Duration::from_secs(limits::STRAGGLER_SECS_MAX));
+    let (mut checked, mut sources) = (Instant::now(), OrdMap::new());
     loop {
         tokio::select! {
             () = stopping(&mut stop) => return,
             () = hub.bodies.some_wanted() => {}
-            _ = often.tick() => {
+            _ = interval.tick() => {
                 let now = hub.state().fleet().sources.clone();
-                if !now.ptr_eq(&sources) || looked.elapsed() >= Duration::from_secs(limits::COLLECT_SECS) {
-                    (looked, sources) = (Instant::now(), now);
+                if !now.ptr_eq(&sources) || checked.elapsed() >= Duration::from_secs(limits::COLLECT_SECS) {
+                    (checked, sources) = (Instant::now(), now);
                     lacking(&hub).await;
                 }
             }
@@ -135,45 +136,45 @@ pub async fn fill(hub: Arc<Hub>) {
             continue;
         }
         let count = wanted.len();
-        let left = hub.replicas.fetch_anywhere(&hub.bodies, wanted).await;
-        if left.len() < count {
-            info!(bodies = count - left.len(), "fetched bodies from other replicas");
-            hub.metrics.bodies_missing.set(i64::try_from(left.len()).unwrap_or(i64::MAX));
+        let remaining = hub.replicas.fetch_anywhere(&hub.bodies, wanted).await;
+        if remaining.len() < count {
+            info!(bodies = count - remaining.len(), "fetched bodies from other replicas");
+            hub.metrics.bodies_missing.set(i64::try_from(remaining.len()).unwrap_or(i64::MAX));
             hub.node.nudge_all();
         }
-        if !left.is_empty() {
-            debug!(bodies = left.len(), "no replica that answers has bodies that somebody looked for");
+        if !remaining.is_empty() {
+            debug!(bodies = remaining.len(), "no reachable replica has the requested bodies");
             tokio::time::sleep(Duration::from_secs(limits::BODIES_WANTED_SECS)).await;
-            // Only what the log names: a spoke may hold what is long gone here.
+            // Retry only bodies that the log references: a spoke may ask for ones that were collected long ago.
             lacking(&hub).await;
         }
     }
 }
 
-/// How many bodies are missing here that the log names; they are fetched from now on.
+/// Queues the referenced bodies that are missing here for fetching, and returns their number.
 pub(super) async fn lacking(hub: &Arc<Hub>) -> usize {
     let (hub, metrics) = (Arc::clone(hub), Arc::clone(&hub.metrics));
-    let looked = spawn_blocking(move || {
+    let checked = spawn_blocking(move || {
         let missing = collect::missing(hub.state().fleet(), hub.bodies.store());
         missing.map(|missing| {
             missing.iter().for_each(|digest| hub.bodies.want(*digest));
             missing.len()
         })
     });
-    match looked.await {
+    match checked.await {
         Ok(Ok(missing)) => {
             metrics.bodies_missing.set(i64::try_from(missing).unwrap_or(i64::MAX));
             missing
         }
         Ok(Err(error)) => {
-            warn!(%error, "nobody knows whether all bodies are here");
+            warn!(%error, "cannot check for missing bodies");
             usize::MAX
         }
         Err(_) => usize::MAX,
     }
 }
 
-/// Reads bodies from the store as they are taken. One that went meanwhile is left out.
+/// Streams bodies from the store, skipping any that no longer exist.
 pub(super) fn read(bodies: Arc<Bodies>, digests: Vec<Digest>) -> mpsc::Receiver<Body> {
     let (out, packed) = mpsc::channel(1);
     spawn_blocking(move || {
@@ -191,7 +192,7 @@ pub(super) fn read(bodies: Arc<Bodies>, digests: Vec<Digest>) -> mpsc::Receiver<
     packed
 }
 
-/// Stores bodies that another replica sends, durably on return; gives their digests.
+/// Durably stores the bodies that another replica sends, and returns their digests.
 pub(super) async fn store(
     bodies: Arc<Bodies>,
     mut stream: impl tokio_stream::Stream<Item = Result<Body, Status>> + Unpin,
@@ -206,12 +207,12 @@ pub(super) async fn store(
             batch.push(body);
         }
         if bytes >= limits::BODIES_BATCH_BYTES || (is_last && !batch.is_empty()) {
-            let (whole, bodies) = (std::mem::take(&mut batch), Arc::clone(&bodies));
-            all.extend(whole.iter().map(|(digest, ..)| *digest));
+            let (data, bodies) = (std::mem::take(&mut batch), Arc::clone(&bodies));
+            all.extend(data.iter().map(|(digest, ..)| *digest));
             bytes = 0;
             let put = spawn_blocking(move || {
                 let parts: Vec<(Digest, Kind, &[u8])> =
-                    whole.iter().map(|(digest, kind, body)| (*digest, *kind, &**body)).collect();
+                    data.iter().map(|(digest, kind, body)| (*digest, *kind, &**body)).collect();
                 bodies.take_in(&parts)
             });
             let put = put.await.map_err(|_| Status::internal("storing bodies panicked"))?;
@@ -224,19 +225,19 @@ pub(super) async fn store(
 }
 
 fn unpacked(body: &Body) -> Result<(Digest, Kind, Vec<u8>), Status> {
-    let bad = |what: &str| Status::invalid_argument(format!("a body of another replica has {what}"));
+    let bad = |what: &str| Status::invalid_argument(format!("invalid body from another replica: {what}"));
     let digest = digest(&body.digest)?;
     let kind = u8::try_from(body.kind).ok().and_then(Kind::from_byte);
-    let kind = kind.ok_or_else(|| bad("a kind that this version does not know"))?;
+    let kind = kind.ok_or_else(|| bad("unknown kind"))?;
     let max = limits::BODY_BYTES_MAX.min(body.length as usize);
-    // What it is the store compares with its digest.
-    let whole = decompress(&body.packed, None, max).map_err(|error| bad(&error.to_string()))?;
-    Ok((digest, kind, whole))
+    // The store verifies the content against the digest.
+    let data = decompress(&body.packed, None, max).map_err(|error| bad(&error.to_string()))?;
+    Ok((digest, kind, data))
 }
 
 fn digest(bytes: &[u8]) -> Result<Digest, Status> {
     let digest = bytes.try_into().map(Digest);
-    digest.map_err(|_| Status::invalid_argument("a digest of another replica has not 32 bytes"))
+    digest.map_err(|_| Status::invalid_argument("a digest from another replica is not 32 bytes long"))
 }
 
 pub(super) fn wire(digests: &[Digest]) -> Digests {
@@ -250,7 +251,7 @@ pub(super) fn domain(digests: &Digests) -> Result<Vec<Digest>, Status> {
     digests.digests.iter().map(|bytes| digest(bytes)).collect()
 }
 
-/// An id as people see it.
+/// Displays a replica id in hexadecimal.
 pub(super) struct Id(pub(super) u64);
 
 impl std::fmt::Display for Id {

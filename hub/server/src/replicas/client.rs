@@ -1,4 +1,5 @@
-//! Connections to the other replicas: mutual TLS, and one for each thing that must not wait for another.
+//! Maintains mutual-TLS connections to the other replicas, one per traffic class, so that bulk transfers never delay
+//! Raft.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -14,28 +15,25 @@ use tonic::{Code, Status};
 
 use crate::identity::{Authority, Name};
 
-/// What a replica that was removed is told, whatever it asks.
+/// The response to every request from a removed replica. Replicas compare this text, so it must not change.
 pub(super) const REMOVED: &str = "this replica was removed from the hub";
 
-/// The ways to the other replicas. Clones share them.
+/// The connection pool. Clones share it.
 #[derive(Clone)]
 pub struct Peers(Arc<Inner>);
 
 struct Inner {
     authority: Arc<Authority>,
-    /// Known once the log is open.
+    /// Set once the log is open.
     own_id: OnceLock<u64>,
     ways: Mutex<BTreeMap<(u64, Way), Held>>,
 }
 
-/// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Way {
-    /// One of the log's own.
     Log(Lane),
-    /// Bodies.
     Bodies,
-    /// Everything that is small.
+    /// Small requests.
     Talk,
 }
 
@@ -46,30 +44,28 @@ struct Held {
 }
 
 impl Peers {
-    /// No connections yet.
     #[must_use]
     pub fn new(authority: Arc<Authority>) -> Self {
         Self(Arc::new(Inner { authority, own_id: OnceLock::new(), ways: Mutex::default() }))
     }
 
-    /// Says which replica this is; before, nobody can be called.
+    /// Sets this replica's id, which is needed before any call.
     pub fn identify(&self, own_id: u64) {
-        // It is said once, right after the log was opened.
+        // Called once, right after the log is opened.
         let _ = self.0.own_id.set(own_id);
     }
 
-    /// The client of a replica at an address.
     pub(super) fn client(&self, to: u64, address: &str, way: Way) -> Result<PeerClient<Channel>, Status> {
-        // Others are for those outside.
+        // Replicas use the first address; the others are for spokes and operators.
         let address = address.split(',').next().unwrap_or_default();
         if address.is_empty() {
-            return Err(Status::unavailable(format!("replica {to:016x} has not said where it is")));
+            return Err(Status::unavailable(format!("replica {to:016x} has not announced its address")));
         }
         let mut ways = self.0.ways.lock().unwrap_or_else(PoisonError::into_inner);
-        let kept = Duration::from_secs(limits::REPLICA_CONNECTION_SECS_MAX);
-        let is_good = |held: &&Held| held.address == address && held.since.elapsed() < kept;
-        let channel = match ways.get(&(to, way)).filter(is_good) {
-            Some(held) => held.channel.clone(),
+        let max_age = Duration::from_secs(limits::REPLICA_CONNECTION_SECS_MAX);
+        let is_reusable = |pooled: &&Held| pooled.address == address && pooled.since.elapsed() < max_age;
+        let channel = match ways.get(&(to, way)).filter(is_reusable) {
+            Some(pooled) => pooled.channel.clone(),
             None => {
                 let channel = self.connect(address, way)?;
                 let (address, since) = (address.to_owned(), Instant::now());
@@ -81,9 +77,9 @@ impl Peers {
         Ok(PeerClient::new(channel).max_decoding_message_size(max).max_encoding_message_size(max))
     }
 
-    /// A connection that is made when it is first used, and anew when it broke.
+    /// Connects lazily, and reconnects after a failure.
     fn connect(&self, address: &str, way: Way) -> Result<Channel, Status> {
-        let own_id = *self.0.own_id.get().ok_or_else(|| Status::unavailable("this replica is not open yet"))?;
+        let own_id = *self.0.own_id.get().ok_or_else(|| Status::unavailable("this replica is still starting"))?;
         let authority = &self.0.authority;
         let issued = authority.issue(&Name::Replica(own_id), SystemTime::now());
         let (certificate, key) = issued.map_err(|error| Status::internal(error.to_string()))?;
@@ -111,8 +107,8 @@ impl Peers {
 impl Network for Peers {
     async fn call(&self, to: u64, address: &str, lane: Lane, message: Vec<u8>) -> Result<Vec<u8>, Unanswered> {
         let mut client = self.client(to, address, Way::Log(lane)).map_err(|status| unanswered(&status))?;
-        let answer = client.log(LogMessage { message: message.into(), to }).await;
-        answer.map(|answer| answer.into_inner().message.into()).map_err(|status| unanswered(&status))
+        let response = client.log(LogMessage { message: message.into(), to }).await;
+        response.map(|response| response.into_inner().message.into()).map_err(|status| unanswered(&status))
     }
 }
 
@@ -123,7 +119,7 @@ fn unanswered(status: &Status) -> Unanswered {
     Unanswered::Unreachable(status.message().to_owned())
 }
 
-/// Whether another replica says that this one was removed.
+/// Whether the error means that this replica was removed from the hub.
 pub(super) fn says_removed(status: &Status) -> bool {
     status.code() == Code::PermissionDenied && status.message() == REMOVED
 }

@@ -1,4 +1,4 @@
-//! What replicas remember of their spokes, told to each other: whoever is asked can speak of the whole fleet.
+//! Streams unreplicated status between replicas, so that each of them can answer for the whole fleet.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,25 +19,26 @@ use super::{Mark, Replicas, client, relay, within};
 use crate::hub::{Hub, stopping};
 use crate::node::{Remembered, SourceState, unix_millis};
 
-/// Wait before a replica that could not be heard is asked again.
+/// The minimum time between updates, and the delay before reconnecting.
 const AGAIN: Duration = Duration::from_millis(limits::REMEMBER_MILLIS_MIN);
 
-/// Tells another replica everything, and then what changes, until it goes or the hub stops.
+/// Sends the full status and then every change, until the receiver disconnects or the hub stops.
 pub(super) async fn tell(hub: Arc<Hub>, out: mpsc::Sender<Result<Memory, Status>>) {
     let (mut changes, mut leader, mut stop) = (hub.node.changes(), hub.replicas.leader(), hub.stop.clone());
-    let (mut applied, mut told) = (hub.applied.clone(), 0);
+    let (mut applied, mut sent) = (hub.applied.clone(), 0);
     loop {
         changes.mark_unchanged();
         leader.mark_unchanged();
-        let (clusters, upto) = hub.node.changed_since(told);
-        told = upto;
+        let (clusters, counter) = hub.node.changed_since(sent);
+        sent = counter;
         let (leads, applied_index) = (hub.replicas.leads(), applied.borrow_and_update().index);
         for clusters in parts(&clusters) {
             let mark = hub.replicas.marks.newest().map(Into::into);
             let sources = if leads { hub.node.own_sources().into_iter().map(source).collect() } else { Vec::new() };
-            let around = if leads { hub.node.seen_around().encode() } else { Vec::new() };
-            let (unix_millis, around) = (unix_millis(), around.into());
-            let memory = Memory { clusters, sources, leads, applied_index, mark, level: LEVEL, unix_millis, around };
+            let inputs = if leads { hub.node.seen_around().encode() } else { Vec::new() };
+            let (unix_millis, inputs) = (unix_millis(), inputs.into());
+            let memory =
+                Memory { clusters, sources, leads, applied_index, mark, level: LEVEL, unix_millis, around: inputs };
             if out.send(Ok(memory)).await.is_err() {
                 return;
             }
@@ -48,7 +49,7 @@ pub(super) async fn tell(hub: Arc<Hub>, out: mpsc::Sender<Result<Memory, Status>
                 _ = changes.changed() => {}
                 _ = leader.changed() => {}
                 _ = applied.changed() => {}
-                // What time it is here.
+                // Send periodically even without changes, so that clocks can be compared.
                 () = tokio::time::sleep(Duration::from_secs(limits::CLOCKS_APART_SECS_MAX / 3)) => {}
             }
         };
@@ -60,7 +61,7 @@ pub(super) async fn tell(hub: Arc<Hub>, out: mpsc::Sender<Result<Memory, Status>
     }
 }
 
-/// What is told in one message each: at least one, since it also says how far this replica is.
+/// Splits an update into messages. There is always at least one, because it also carries the applied index.
 fn parts(clusters: &[(String, Remembered)]) -> Vec<Vec<ClusterMemory>> {
     let (mut parts, mut bytes) = (vec![Vec::new()], 0);
     for (name, one) in clusters {
@@ -75,48 +76,48 @@ fn parts(clusters: &[(String, Remembered)]) -> Vec<Vec<ClusterMemory>> {
     parts
 }
 
-/// Listens to all other replicas until the hub stops.
+/// Keeps one receiving task per replica until the hub stops.
 pub async fn listen(hub: Arc<Hub>) {
     let mut tasks = JoinSet::new();
-    let mut heard = std::collections::BTreeMap::new();
-    let mut often = tokio::time::interval(Duration::from_millis(limits::TEND_MILLIS));
+    let mut receivers = std::collections::BTreeMap::new();
+    let mut interval = tokio::time::interval(Duration::from_millis(limits::TEND_MILLIS));
     let mut stop = hub.stop.clone();
     loop {
         tokio::select! {
             () = stopping(&mut stop) => return,
-            _ = often.tick() => {}
+            _ = interval.tick() => {}
         }
         let others = hub.replicas.others();
-        heard.retain(|id, task: &mut tokio::task::AbortHandle| {
-            let is_there = others.iter().any(|member| member.id == *id);
-            if !is_there {
+        receivers.retain(|id, task: &mut tokio::task::AbortHandle| {
+            let is_member = others.iter().any(|member| member.id == *id);
+            if !is_member {
                 task.abort();
                 hub.node.others().forget(*id);
             }
-            is_there
+            is_member
         });
         for member in others {
-            heard.entry(member.id).or_insert_with(|| tasks.spawn(hear(Arc::clone(&hub), member.id)));
+            receivers.entry(member.id).or_insert_with(|| tasks.spawn(hear(Arc::clone(&hub), member.id)));
         }
     }
 }
 
-/// Listens to one replica, again and again.
+/// Receives one replica's status, reconnecting after errors.
 async fn hear(hub: Arc<Hub>, id: u64) {
-    let mut was_heard = true;
+    let mut was_reachable = true;
     loop {
         let ended = hub.replicas.remember(&hub, id).await;
-        let is_heard = hub.node.others().heard(id).is_some();
-        // Repetitions say nothing new.
+        let is_reachable = hub.node.others().heard(id).is_some();
+        // Log only the first of consecutive failures.
         if let Err(status) = ended.as_ref().map_err(|status| status.message()).map_err(str::to_owned)
-            && (is_heard || was_heard)
+            && (is_reachable || was_reachable)
         {
-            warn!(replica = %Id(id), reason = status, "a replica is not heard");
+            warn!(replica = %Id(id), reason = status, "replica is unreachable");
         }
         if ended.is_err_and(|status| client::says_removed(&status)) {
             hub.raft.end_as_removed();
         }
-        was_heard = is_heard;
+        was_reachable = is_reachable;
         hub.node.others().lose(id);
         hub.node.notify();
         tokio::time::sleep(AGAIN).await;
@@ -131,15 +132,15 @@ impl Replicas {
             let clusters = memory.clusters.iter().map(|one| Ok((one.cluster.clone(), remembered(one)?)));
             let clusters = clusters.collect::<Result<Vec<_>, Status>>()?;
             if hub.node.others().heard(id).is_none() {
-                info!(replica = %Id(id), "a replica is heard");
+                info!(replica = %Id(id), "replica is reachable");
             }
             let sources = memory.leads.then(|| memory.sources.into_iter().map(state).collect());
             hub.node.others().support(id, memory.level);
             if memory.unix_millis > 0 {
                 hub.node.others().note_clock(id, memory.unix_millis);
             }
-            if let Some(around) = Around::decode(&memory.around) {
-                hub.node.see_around(&around);
+            if let Some(inputs) = Around::decode(&memory.around) {
+                hub.node.see_around(&inputs);
             }
             hub.node.others().take(id, clusters, sources, memory.applied_index);
             if let Some(mark) = memory.mark.as_ref().and_then(Mark::of) {

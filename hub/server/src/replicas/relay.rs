@@ -1,5 +1,6 @@
-//! Brings what is asked at this replica to the one that leads: commands, and reports of its spokes, which it
-//! keeps until its own Fleet shows them.
+//! Forwards a follower's commands and reports to the leader.
+//!
+//! **Invariant:** a report is resent until this replica's own Fleet reflects it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +26,6 @@ use crate::log::{Applied, State};
 /// A cluster and a bundle.
 type Pair = (String, String);
 
-/// A report, and when it was sent last, and to whom.
 struct Unseen {
     session: SessionId,
     report: Arc<Report>,
@@ -34,54 +34,49 @@ struct Unseen {
 
 impl Unseen {
     fn is_due(&self, to: u64) -> bool {
-        let again = Duration::from_secs(limits::RELAY_AGAIN_SECS);
-        self.sent.is_none_or(|(at, whom)| whom != to || at.elapsed() >= again)
+        let interval = Duration::from_secs(limits::RELAY_AGAIN_SECS);
+        self.sent.is_none_or(|(at, leader)| leader != to || at.elapsed() >= interval)
     }
 }
 
-/// The way to the leader.
 pub struct Relay {
     replicas: Replicas,
     applied: watch::Receiver<Applied>,
-    /// Reports that this replica's Fleet does not show.
+    /// Reports that this replica's Fleet does not reflect yet.
     unseen: BTreeMap<Pair, Unseen>,
-    /// The last entry after which all reports were held against Fleet.
+    /// The log index at which all reports were last compared with Fleet.
     looked_at: u64,
 }
 
 impl Relay {
-    /// With nothing on its way.
     #[must_use]
     pub fn new(replicas: Replicas, applied: watch::Receiver<Applied>) -> Self {
         Self { replicas, applied, unseen: BTreeMap::new(), looked_at: 0 }
     }
 
-    /// Brings a command to a leader, and waits until what it did shows here.
-    ///
-    /// # Errors
-    /// Fleet refused it, or nobody knows what became of it: then it may be tried again.
+    /// Forwards a command and waits until this replica has applied it. After `NoLeader` the result is unknown, and the
+    /// caller may retry.
     pub fn command(&self, to: u64, command: Command) -> impl Future<Output = Result<Done, Refused>> + use<> {
         let (replicas, mut applied) = (self.replicas.clone(), self.applied.clone());
         async move {
-            let brought = async {
+            let forward = async {
                 let done = replicas.command(to, command).await?;
-                let shown = applied.wait_for(|now| now.index >= done.index).await;
-                shown.map(|_| done).map_err(|_| Refused::Stopped)
+                let applied_here = applied.wait_for(|now| now.index >= done.index).await;
+                applied_here.map(|_| done).map_err(|_| Refused::Stopped)
             };
             let limit = Duration::from_secs(limits::RELAY_SECS_MAX);
-            timeout(limit, brought).await.unwrap_or(Err(Refused::Leaderless))
+            timeout(limit, forward).await.unwrap_or(Err(Refused::Leaderless))
         }
     }
 
-    /// Takes reports that the leader should hear of.
+    /// Queues reports for forwarding.
     pub fn take(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
         for (cluster, session, report) in reports {
             self.unseen.insert((cluster, report.bundle.clone()), Unseen { session, report, sent: None });
         }
     }
 
-    /// Holds what spokes said last against Fleet, where that has changed: an older report may have reached the leader
-    /// after a newer one, which is then told again.
+    /// Requeues reports that Fleet does not reflect. An older report may have reached the leader after a newer one.
     pub fn look_again(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
         let state = State::of(&self.applied.borrow());
         if std::mem::replace(&mut self.looked_at, state.index) == state.index {
@@ -95,7 +90,7 @@ impl Relay {
         }
     }
 
-    /// This replica leads, and hears its spokes itself.
+    /// Called when this replica becomes the leader and no longer forwards.
     pub fn end(&self) {
         self.is_heard(true);
     }
@@ -104,7 +99,7 @@ impl Relay {
         self.replicas.is_heard.send_if_modified(|before| std::mem::replace(before, is_heard) != is_heard);
     }
 
-    /// Sends those reports that are due. What Fleet shows, or has no use for, is forgotten.
+    /// Sends the reports that are due, after dropping those that Fleet already reflects or does not need.
     pub async fn report(&mut self, to: u64) {
         let state = State::of(&self.applied.borrow());
         self.unseen.retain(|(cluster, _), one| is_news(state.fleet(), cluster, one.session, &one.report));
@@ -117,7 +112,7 @@ impl Relay {
             });
             let request = ReportRequest { reports: reports.collect() };
             if let Err(status) = self.replicas.report(to, request).await {
-                debug!(reason = status.message(), "reports were not taken; they are sent again");
+                debug!(reason = status.message(), "cannot forward reports to the leader; will retry");
                 return self.is_heard(false);
             }
             self.is_heard(true);
@@ -137,8 +132,8 @@ impl Replicas {
     async fn command(&self, to: u64, command: Command) -> Result<Done, Refused> {
         let entry = Entry { parent: 0, at_unix_millis: 0, commands: vec![command] }.encode();
         let mut client = self.client(to).map_err(|_| Refused::Leaderless)?;
-        let answer = client.command(CommandRequest { entry: entry.into() }).await;
-        match answer.map(|answer| answer.into_inner().outcome) {
+        let response = client.command(CommandRequest { entry: entry.into() }).await;
+        match response.map(|response| response.into_inner().outcome) {
             Ok(Some(Outcome::Done(done))) => Ok(Done { index: done.applied_index, message: done.message }),
             Ok(Some(Outcome::Refused(reason))) => Err(Refused::Because(reason)),
             Ok(None) | Err(_) => Err(Refused::Leaderless),
@@ -151,7 +146,7 @@ impl Replicas {
     }
 }
 
-/// A report in the words of the stream that it came on. `None`: it does not fit, which no stream would have let through.
+/// Encodes a report as sync protocol messages. `None` if it is too large, which a stream would already have rejected.
 pub(super) fn encode(
     cluster: &str,
     session: SessionId,
@@ -173,24 +168,24 @@ pub(super) fn session(id: SessionId) -> Session {
     Session { incarnation: id.incarnation, number: id.number }
 }
 
-/// Undoes [`session`].
 pub(super) fn session_id(session: Session) -> SessionId {
     SessionId { incarnation: session.incarnation, number: session.number }
 }
 
-/// Undoes [`encode`]. Replicas of the version before name no session.
+/// The inverse of [`encode`]. Replicas of the previous version send no session.
 pub(super) fn decode(report: &ClusterReport) -> Result<(Option<SessionId>, Report), Status> {
     use prost::Message as _;
-    let bad = |what: String| Status::invalid_argument(format!("a report of {}: {what}", report.cluster));
+    let bad =
+        |what: String| Status::invalid_argument(format!("invalid report from cluster {}: {what}", report.cluster));
     let mut reader = to_hub::Reader::default();
     for message in &report.messages {
         let message =
             proto_wire::sync::SpokeMessage::decode(message.clone()).map_err(|error| bad(error.to_string()))?;
         match reader.accept(message).map_err(|error| bad(error.to_string()))? {
-            Some(ToHub::Report(said)) => return Ok((report.session.map(session_id), said)),
-            Some(_) => return Err(bad("another message".into())),
+            Some(ToHub::Report(decoded)) => return Ok((report.session.map(session_id), decoded)),
+            Some(_) => return Err(bad("unexpected message type".into())),
             None => {}
         }
     }
-    Err(bad("it is not whole".into()))
+    Err(bad("the report is truncated".into()))
 }

@@ -1,4 +1,4 @@
-//! What this replica does for the others.
+//! Implements the gRPC service that replicas call on each other.
 
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
@@ -28,20 +28,17 @@ use crate::leader::Refused;
 use crate::tls::Remote;
 use crate::{control, hooks};
 
-/// The service that other replicas call.
 #[derive(Clone)]
 pub struct Service {
     hub: Arc<Hub>,
 }
 
 impl Service {
-    /// The service of a hub.
     #[must_use]
     pub fn new(hub: Arc<Hub>) -> Self {
         Self { hub }
     }
 
-    /// Which replica asks.
     fn replica<T>(&self, request: &Request<T>) -> Result<u64, Status> {
         match replica(request) {
             Some(id) if self.hub.raft.was_removed(id) => Err(Status::permission_denied(REMOVED)),
@@ -50,15 +47,14 @@ impl Service {
         }
     }
 
-    /// Only the leader can do what is asked; whoever asks finds out who leads now.
+    /// Rejects calls that only the leader can serve. The caller then looks up the current leader.
     fn leads(&self) -> Result<(), Status> {
-        if self.hub.replicas.leads() { Ok(()) } else { Err(Status::unavailable("this replica does not lead")) }
+        if self.hub.replicas.leads() { Ok(()) } else { Err(Status::unavailable("this replica is not the leader")) }
     }
 }
 
 const NEEDED: &str = "a replica's certificate is needed";
 
-/// The replica that a request's certificate names.
 fn replica<T>(request: &Request<T>) -> Option<u64> {
     let peer = request.extensions().get::<Remote>().and_then(|remote| remote.peer.clone());
     match peer.filter(|peer| peer.is_valid_at(SystemTime::now()))?.name {
@@ -67,10 +63,6 @@ fn replica<T>(request: &Request<T>) -> Option<u64> {
     }
 }
 
-/// Lets replicas alone through.
-///
-/// # Errors
-/// The request's certificate is no replica's.
 pub fn only_replicas(request: Request<()>) -> Result<Request<()>, Status> {
     replica(&request).map(|_| request).ok_or_else(|| Status::unauthenticated(NEEDED))
 }
@@ -83,21 +75,23 @@ impl Peer for Service {
         let from = self.replica(&request)?;
         let LogMessage { message, to } = request.into_inner();
         if to != self.hub.replicas.own_id() {
-            return Err(Status::unavailable("another replica lives here"));
+            return Err(Status::unavailable("this address belongs to a different replica"));
         }
         let answer = self.hub.raft.answer(from, &message).await;
-        let message = answer.ok_or_else(|| Status::invalid_argument("this is no message of that replica"))?;
+        let message = answer.ok_or_else(|| {
+            Status::invalid_argument("invalid Raft message, or its sender does not match the certificate")
+        })?;
         Ok(Response::new(LogMessage { message: message.into(), to: from }))
     }
 
     async fn lacks(&self, request: Request<Digests>) -> Answer<Digests> {
         self.replica(&request)?;
         let digests = bodies::domain(request.get_ref())?;
-        // What is there must not go before the entry comes that names it.
+        // Pin the bodies until the entry that references them arrives.
         self.hub.bodies.keep(digests.iter().copied());
         let hub = Arc::clone(&self.hub);
         let missing = tokio::task::spawn_blocking(move || hub.bodies.store().missing(digests)).await;
-        let missing = missing.map_err(|_| Status::internal("looking for bodies panicked"))?;
+        let missing = missing.map_err(|_| Status::internal("checking for missing bodies panicked"))?;
         let missing = missing.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(Response::new(bodies::wire(&missing)))
     }
@@ -136,7 +130,7 @@ impl Peer for Service {
         let entry =
             Entry::decode(&request.get_ref().entry).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let [command] = <[Command; 1]>::try_from(entry.commands)
-            .map_err(|_| Status::invalid_argument("one command is brought at a time"))?;
+            .map_err(|_| Status::invalid_argument("expected exactly one command"))?;
         let done = match command {
             Command::Operator(act) => self.hub.leader.operate(act).await,
             other => self.hub.leader.command(other).await,
@@ -180,9 +174,9 @@ impl Peer for Service {
 
     async fn remember(&self, request: Request<RememberRequest>) -> Answer<Self::RememberStream> {
         self.replica(&request)?;
-        let (out, told) = mpsc::channel(1);
+        let (out, updates) = mpsc::channel(1);
         tokio::spawn(memory::tell(Arc::clone(&self.hub), out));
-        Ok(Response::new(ReceiverStream::new(told)))
+        Ok(Response::new(ReceiverStream::new(updates)))
     }
 
     async fn hook(&self, request: Request<HookRequest>) -> Answer<HookResponse> {
@@ -193,9 +187,9 @@ impl Peer for Service {
 
     async fn ask(&self, request: Request<AskRequest>) -> Answer<AskResponse> {
         self.replica(&request)?;
-        let asked = DiffRequest::decode(request.into_inner().request);
-        let asked = asked.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let response = control::ask_here(&self.hub, &asked).await?;
+        let diff = DiffRequest::decode(request.into_inner().request);
+        let diff = diff.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let response = control::ask_here(&self.hub, &diff).await?;
         Ok(Response::new(AskResponse { response: response.encode_to_vec().into() }))
     }
 }

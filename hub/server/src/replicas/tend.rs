@@ -1,5 +1,7 @@
-//! What the leader does for the replicas of the hub: it knows their addresses, and gives a vote to those that have
-//! learned what the others know.
+//! Runs periodic membership upkeep on every replica.
+//!
+//! Each replica announces its address and stops if it was removed or its disk is failing. The leader also promotes
+//! learners and raises the feature level.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +17,13 @@ use super::bodies::Id;
 use super::{Replicas, within};
 use crate::hub::{Hub, stopping};
 
-/// Looks after the replicas until the hub stops.
 pub async fn tend(hub: Arc<Hub>) {
-    let mut often = tokio::time::interval(Duration::from_millis(limits::TEND_MILLIS));
+    let mut interval = tokio::time::interval(Duration::from_millis(limits::TEND_MILLIS));
     let mut stop = hub.stop.clone();
     loop {
         tokio::select! {
             () = stopping(&mut stop) => return,
-            _ = often.tick() => {}
+            _ = interval.tick() => {}
         }
         let members = hub.replicas.members();
         let voters = members.iter().filter(|member| member.votes).count();
@@ -35,7 +36,7 @@ pub async fn tend(hub: Arc<Hub>) {
         hub.replicas.say_where().await;
         if hub.replicas.leads() {
             if let Err(error) = hub.raft.finish_change().await {
-                debug!(%error, "a change of the replicas is not at its end yet");
+                debug!(%error, "a membership change is still in progress");
             }
             raise(&hub, &members).await;
             for learner in members.iter().filter(|member| !member.votes) {
@@ -45,58 +46,57 @@ pub async fn tend(hub: Arc<Hub>) {
     }
 }
 
-/// Why a replica ends whose disk takes no more.
-const REFUSED: &str =
-    "its disk takes no more, as the log says above, and the other replicas go on; free or replace it, then start again";
+const REFUSED: &str = "disk writes keep failing (see the errors above), and the other replicas have a quorum without this one; \
+         free up or replace the disk, then restart";
 
-/// A replica whose disk takes no more would lead and bring nothing about: where the others can go on without it, it ends.
+/// Stops this replica if its disk keeps failing and the others have a quorum. As leader it would block all progress.
 fn mind_disk(hub: &Hub, members: &[Member]) {
-    let patience = Duration::from_secs(limits::DISK_REFUSED_SECS_MAX);
-    if hub.bodies.refused_since().is_none_or(|since| since.elapsed() < patience) {
+    let grace = Duration::from_secs(limits::DISK_REFUSED_SECS_MAX);
+    if hub.bodies.refused_since().is_none_or(|since| since.elapsed() < grace) {
         return;
     }
     let own_id = hub.replicas.own_id();
     let voters = members.iter().filter(|member| member.votes);
-    let heard = voters.clone().filter(|one| one.id != own_id && hub.node.others().heard(one.id).is_some());
-    if heard.count() > voters.count() / 2 {
+    let reachable = voters.clone().filter(|one| one.id != own_id && hub.node.others().heard(one.id).is_some());
+    if reachable.count() > voters.count() / 2 {
         hub.raft.end(REFUSED);
     }
 }
 
-/// Lets a later behaviour begin once all who vote support it.
+/// Raises the feature level once every voter supports the new one.
 async fn raise(hub: &Hub, members: &[Member]) {
     let own_id = hub.replicas.own_id();
     let supports = |id| if id == own_id { Some(LEVEL) } else { hub.node.others().level(id) };
     let voters = members.iter().filter(|member| member.votes).map(|member| supports(member.id));
     let Some(level) = agreed(hub.state().fleet().level, voters) else { return };
     match hub.leader.command(Command::Level(level)).await {
-        Ok(_) => info!(level, "all replicas are of a later version: its behaviour begins"),
-        Err(error) => debug!(%error, level, "a later behaviour does not begin yet"),
+        Ok(_) => info!(level, "all replicas are upgraded; raised the feature level"),
+        Err(error) => debug!(%error, level, "cannot raise the feature level yet"),
     }
 }
 
 impl Replicas {
-    /// The others must know where this one is; it may have moved.
+    /// Updates this replica's address in the membership list if it changed.
     async fn say_where(&self) {
         let own_id = self.own_id();
         let is_known = self.members().iter().any(|member| member.id == own_id && member.address == self.own_address());
-        // One that is no member yet is about to be told that it is.
+        // A replica that is still joining gets its address with its membership.
         if is_known || self.members().iter().all(|member| member.id != own_id) {
             return;
         }
         match self.change(own_id, Some(&self.own_address())).await {
-            Ok(()) => info!(address = self.own_address(), "the other replicas know where this one is"),
-            Err(status) => debug!(reason = status.message(), "the other replicas do not know yet where this one is"),
+            Ok(()) => info!(address = self.own_address(), "announced this replica's address"),
+            Err(status) => debug!(reason = status.message(), "cannot announce this replica's address yet"),
         }
     }
 
-    /// Gives a replica a vote once it has the log and all bodies.
+    /// Promotes a learner to voter once it has caught up on the log and has all bodies.
     async fn promote(&self, learner: &Member, members: &[Member]) {
         let own_id = self.own_id();
         let last = members.iter().find(|member| member.id == own_id).and_then(|member| member.index);
-        let has_learned =
+        let has_caught_up =
             learner.index.zip(last).is_some_and(|(there, here)| there + limits::PROMOTE_BEHIND_MAX >= here);
-        if !has_learned {
+        if !has_caught_up {
             return;
         }
         let Ok(mut client) = self.client(learner.id) else { return };
@@ -114,10 +114,10 @@ impl Replicas {
         }
         match self.raft.promote(learner.id).await {
             Ok(()) => {
-                info!(replica = %Id(learner.id), "a replica has learned what the others know: it votes from now on")
+                info!(replica = %Id(learner.id), "promoted a learner to voter")
             }
             Err(ChangeError::Busy | ChangeError::NotLeader) => {}
-            Err(error) => warn!(replica = %Id(learner.id), %error, "a replica could not be given a vote"),
+            Err(error) => warn!(replica = %Id(learner.id), %error, "cannot promote a learner to voter"),
         }
     }
 }

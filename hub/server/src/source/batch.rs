@@ -1,25 +1,24 @@
-//! Which renderings are done together: their files lie in memory, and a source may have more than
-//! fits.
+//! Splits render inputs into batches whose files fit in memory.
+//!
+//! **Invariant:** the data that one commit makes the hub read is bounded, and only a few batches are in memory at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use hub_core::desired::RenderInput;
 
-/// Renderings that are done together.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Batch {
     pub(super) inputs: Vec<RenderInput>,
-    /// The files to read for them.
     pub(super) paths: BTreeSet<String>,
-    /// What those take in memory, in bytes.
+    /// Total size of the files.
     pub(super) bytes: u64,
-    /// Git's ids of them: equal ones are held once.
+    /// Git object ids of the files. Identical files are loaded once.
     held: BTreeSet<String>,
 }
 
 impl Batch {
-    /// What the files of an input would take beside those that are there; `bundle_max` and the file
-    /// that goes beyond it are enough to see that it has too many.
+    /// The extra bytes and the number of files that `input` adds. Stops after the first file beyond `bundle_max`, which
+    /// is enough for the renderer to reject the bundle.
     fn adds(&self, input: &RenderInput, sizes: &BTreeMap<String, u64>, bundle_max: u64) -> (u64, usize) {
         let (mut adds, mut own, mut ids) = (0, 0, BTreeSet::new());
         for (count, file) in input.all_files().enumerate() {
@@ -45,9 +44,7 @@ impl Batch {
     }
 }
 
-/// Divides inputs, in their order, so that the files of each batch take at most `max` bytes. `sizes`
-/// are those of files that are read; of an input with more than `bundle_max` bytes no more is taken than
-/// shows it to whoever renders it.
+/// Splits inputs, in order, into batches of at most `max` bytes. `sizes` lists the files that will be read.
 pub(super) fn batches(
     inputs: Vec<RenderInput>,
     sizes: &BTreeMap<String, u64>,
@@ -69,20 +66,20 @@ pub(super) fn batches(
     batches
 }
 
-/// The first of these paths whose files take at most `room` bytes together, and what is left of it.
+/// The paths that fit into `budget` bytes, taken in order, and the remaining budget.
 pub(super) fn first_within(
     paths: BTreeSet<String>,
     sizes: &BTreeMap<String, u64>,
-    room: u64,
+    budget: u64,
 ) -> (BTreeSet<String>, u64) {
-    let mut left = room;
+    let mut remaining = budget;
     let fits = |path: &String| {
         let size = sizes.get(path).copied().unwrap_or_default();
-        let fits = size <= left;
-        left -= if fits { size } else { 0 };
+        let fits = size <= remaining;
+        remaining -= if fits { size } else { 0 };
         fits
     };
-    (paths.into_iter().filter(fits).collect(), left)
+    (paths.into_iter().filter(fits).collect(), remaining)
 }
 
 #[cfg(test)]
@@ -91,7 +88,7 @@ mod tests {
 
     use super::*;
 
-    /// Sizes by path, of files whose ids are their sizes.
+    /// Sizes by path. The tests use a file's size as its object id.
     fn sizes(files: &[(&str, u64)]) -> BTreeMap<String, u64> {
         files.iter().map(|&(path, size)| (path.to_owned(), size)).collect()
     }
@@ -112,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn inputs_are_divided_by_what_their_files_take() {
+    fn splits_inputs_by_file_size() {
         let sizes = sizes(&[("a", 40), ("b", 50), ("c", 20), ("base", 30), ("same", 30)]);
         let inputs = vec![
             input("one", &sizes, &["a", "base"]),
@@ -127,17 +124,17 @@ mod tests {
     }
 
     #[test]
-    fn of_a_bundle_that_is_too_large_so_much_is_read_that_it_shows() {
+    fn reads_oversized_bundle_only_past_the_limit() {
         let sizes = sizes(&[("a", 40), ("b", 41), ("c", 42), ("d", 43)]);
         let inputs = vec![input("large", &sizes, &["a", "b", "c", "d"]), input("small", &sizes, &["d"])];
         assert_eq!(shown(&batches(inputs, &sizes, 80, 120)), ["large reads a b (81)", "small reads d (43)"]);
     }
 
     #[test]
-    fn what_is_followed_ends_where_there_is_no_room() {
+    fn skips_files_beyond_the_budget() {
         let sizes = sizes(&[("a", 40), ("b", 70), ("c", 20)]);
         let paths = ["a", "b", "c", "unknown"].map(str::to_owned).into();
-        let (found, left) = first_within(paths, &sizes, 100);
-        assert_eq!((found, left), (["a", "c", "unknown"].map(str::to_owned).into(), 40));
+        let (found, remaining) = first_within(paths, &sizes, 100);
+        assert_eq!((found, remaining), (["a", "c", "unknown"].map(str::to_owned).into(), 40));
     }
 }

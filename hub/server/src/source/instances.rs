@@ -1,4 +1,4 @@
-//! Renders charts with generated values for single clusters, keeping the values that each cluster already has.
+//! Renders charts with generated values per cluster, keeping the values that each cluster already has.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use proto_model::{Digest, Object};
 
 use crate::bodies::Bodies;
 
-/// The inputs for single clusters that the finished templates need.
+/// The per-cluster inputs of the templates that have been rendered.
 pub(super) fn inputs(
     combinations: &[Combination],
     clusters: &[ClusterFacts],
@@ -23,7 +23,7 @@ pub(super) fn inputs(
     inputs
 }
 
-/// The last variant rendered for each bundle and cluster. It may be on its way into the log when the next commit arrives.
+/// The last variant rendered for each bundle and cluster. It may not be in the log yet when the next commit arrives.
 #[derive(Default)]
 pub(super) struct Latest(BTreeMap<(String, String), Digest>);
 
@@ -60,7 +60,7 @@ pub(super) fn load(instance: &Instance, bodies: &Bodies) -> Option<(Vec<Object>,
     let template = bodies.variant(&instance.template)?.objects;
     let mut previous = Vec::new();
     for variant in &instance.previous {
-        // An object that the template has too contains no generated value.
+        // An object that is identical in the template contains no generated value.
         previous.extend(bodies.variant(variant)?.objects.into_iter().filter(|digest| !template.contains(digest)));
     }
     Some((objects(&template)?, objects(&previous)?))

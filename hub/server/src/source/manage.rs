@@ -1,7 +1,7 @@
-//! Follows the sources that the root source declares, and lets go of those that it no longer does.
+//! Starts and stops a poller for each source that the root source declares.
 //!
-//! What to follow is read from the root's published catalog and not from its Git, so that a new
-//! leader, or one that cannot reach Git, follows the same.
+//! The list comes from the root's published catalog, not from Git, so a new leader follows the same sources even if Git
+//! is unreachable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -23,19 +23,19 @@ use crate::hub::Hub;
 use crate::leader::Prepared;
 use crate::log;
 
-/// Where what sources need lies on this machine.
+/// Local directories that sources use.
 #[derive(Clone, Debug)]
 pub struct Places {
-    /// The directory for the mirrors of all sources.
+    /// Contains the Git mirrors of all sources.
     pub mirrors: PathBuf,
-    /// The directory with a folder for each name of credentials.
+    /// Contains one folder per set of credentials.
     pub credentials: Option<PathBuf>,
 }
 
-/// Keeps what is followed as the root source declares it, until the hub stops.
+/// Reconciles the pollers with the declared sources until the hub stops.
 pub(super) async fn manage(hub: Arc<Hub>, places: Places, fetcher: Fetcher) {
     let (mut stop, mut applied) = (hub.stop.clone(), hub.applied.clone());
-    let again = Duration::from_secs(limits::PLAN_AGAIN_SECS);
+    let retry_interval = Duration::from_secs(limits::PLAN_AGAIN_SECS);
     let mut manager = Manager {
         hub,
         places,
@@ -48,33 +48,34 @@ pub(super) async fn manage(hub: Arc<Hub>, places: Places, fetcher: Fetcher) {
     loop {
         applied.mark_unchanged();
         let seen = Seen::of(manager.hub.state().fleet());
-        let went_well = manager.look().await.unwrap_or_else(|reason| {
-            warn!(reason, "further sources are followed as before");
+        let succeeded = manager.look().await.unwrap_or_else(|reason| {
+            warn!(reason, "cannot read the declared sources; keeping the current ones");
             false
         });
-        // What failed is tried again when what it failed for can be another: its own refused entry is none of that.
-        let news = async {
-            match went_well {
+        // After a failure, wait for a relevant change. Waking on any entry would loop on this task's own rejected
+        // entries.
+        let changed = async {
+            match succeeded {
                 true => applied.changed().await.is_ok(),
                 false => applied.wait_for(|now| Seen::of(log::fleet(now)) != seen).await.is_ok(),
             }
         };
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            goes_on = news => if !goes_on {
+            goes_on = changed => if !goes_on {
                 return;
             },
-            // What failed for want of a body or of room may go well now.
-            () = tokio::time::sleep(again) => {}
+            // A missing body may have arrived, or the source limit may no longer be reached.
+            () = tokio::time::sleep(retry_interval) => {}
         }
     }
 }
 
-/// Of Fleet, what decides which sources can be begun and ended.
+/// The part of Fleet that determines which sources can be started and stopped.
 #[derive(PartialEq)]
 struct Seen {
     catalog: Option<Digest>,
-    /// Each with whether anything of it runs.
+    /// Each source, and whether it still has bundles.
     sources: Vec<(String, bool)>,
 }
 
@@ -90,17 +91,17 @@ struct Manager {
     hub: Arc<Hub>,
     places: Places,
     fetcher: Fetcher,
-    /// The root's catalog that `declared` is of.
+    /// Digest of the root catalog from which `declared` was read.
     catalog: Option<Digest>,
     declared: BTreeMap<String, SourceSpec>,
     running: BTreeMap<String, Running>,
-    /// Sources of which the leader was told that they declare nothing any more.
+    /// Removed sources for which an empty catalog has been submitted.
     retired: BTreeSet<String>,
 }
 
 struct Running {
     spec: Spec,
-    /// `None` where it cannot be followed as it is declared.
+    /// `None` if the declaration was refused.
     task: Option<JoinHandle<()>>,
 }
 
@@ -112,16 +113,15 @@ impl Drop for Running {
     }
 }
 
-/// Something to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
-    /// Follow it; what ran of it ends before.
+    /// Start or restart its poller.
     Follow(Box<Spec>),
-    /// It cannot be followed, and why.
+    /// The declaration is not allowed, with the reason.
     Refuse(Box<Spec>, &'static str),
-    /// It is no longer declared: its bundles are to go, as far as the guard lets them.
+    /// It is no longer declared: remove its bundles, subject to the deletion guard.
     Retire(String),
-    /// Nothing of it is left.
+    /// Its last bundle is gone: remove it from Fleet.
     Forget(String),
 }
 
@@ -134,12 +134,12 @@ impl Step {
     }
 }
 
-/// What is to be done next; nothing once everything is as declared.
+/// The steps needed to match the declarations; empty if they already match.
 fn steps(fleet: &Fleet, wanted: &[Spec], running: &BTreeMap<String, &Spec>, retired: &BTreeSet<String>) -> Vec<Step> {
     let root_is_local = fleet.sources.get(ROOT).is_some_and(|root| super::is_local(&root.url));
     let changed = wanted.iter().filter(|spec| running.get(&spec.name) != Some(spec));
-    let begun = changed.map(|spec| match refusal(spec, root_is_local) {
-        Some(why) => Step::Refuse(Box::new(spec.clone()), why),
+    let started = changed.map(|spec| match refusal(spec, root_is_local) {
+        Some(reason) => Step::Refuse(Box::new(spec.clone()), reason),
         None => Step::Follow(Box::new(spec.clone())),
     });
     let mut steps = Vec::new();
@@ -151,14 +151,14 @@ fn steps(fleet: &Fleet, wanted: &[Spec], running: &BTreeMap<String, &Spec>, reti
             steps.push(Step::Forget(name.clone()));
         }
     }
-    // What goes makes room for what comes.
-    steps.extend(begun);
+    // Remove first, to free up slots under the source limit.
+    steps.extend(started);
     steps
 }
 
 fn refusal(spec: &Spec, root_is_local: bool) -> Option<&'static str> {
     if spec.is_local() && !root_is_local {
-        return Some("a path of the hub's machine is followed only where the root source is one, too; give a URL");
+        return Some("a local path is allowed only if the root source is also a local path; use a URL");
     }
     None
 }
@@ -169,10 +169,10 @@ fn has_bundles(fleet: &Fleet, source: &str) -> bool {
 }
 
 impl Manager {
-    /// Does what is to be done; whether all of it was.
+    /// Returns whether every step succeeded.
     async fn look(&mut self) -> Result<bool, String> {
         let state = self.hub.state();
-        // Before the root was read nobody knows what it declares, and then nothing ends.
+        // Until the root has been read, its declarations are unknown, so nothing is stopped.
         let root = state.fleet().sources.get(ROOT).and_then(|root| root.head.as_ref());
         let Some(digest) = root.map(|head| head.catalog) else { return Ok(true) };
         if self.catalog != Some(digest) {
@@ -182,7 +182,7 @@ impl Manager {
         self.running.retain(|name, one| {
             let ended = one.task.as_ref().is_some_and(JoinHandle::is_finished);
             if ended {
-                error!(source = name, "following it ended: this is a defect of drover-hub; it begins anew");
+                error!(source = name, "the source's poller exited and is restarted; this is a bug in drover-hub");
             }
             !ended
         });
@@ -191,41 +191,41 @@ impl Manager {
         self.hub.node.keep_sources(|name| {
             name == ROOT || self.declared.contains_key(name) || state.fleet().sources.contains_key(name)
         });
-        let mut went_well = true;
+        let mut succeeded = true;
         for step in steps(state.fleet(), &wanted, &running, &self.retired) {
             let name = step.source().to_owned();
             if let Err(reason) = self.take(step, state.fleet()).await {
-                // The others go on; this one is tried again.
-                warn!(source = name, reason, "a further source could not be begun or ended");
+                // Continue with the other sources; this one is retried later.
+                warn!(source = name, reason, "cannot start or stop a declared source");
                 self.hub.node.source(&name, |state| state.error = Some(reason));
-                went_well = false;
+                succeeded = false;
             }
         }
-        Ok(went_well)
+        Ok(succeeded)
     }
 
     async fn take(&mut self, step: Step, fleet: &Fleet) -> Result<(), String> {
         match step {
             Step::Follow(spec) => self.follow(*spec).await,
-            Step::Refuse(spec, why) => self.refuse(*spec, why).await,
+            Step::Refuse(spec, reason) => self.refuse(*spec, reason).await,
             Step::Retire(name) => self.retire(&name, fleet).await,
             Step::Forget(name) => self.forget(&name).await,
         }
     }
 
-    /// What a catalog declares. One that is missing never reads as one that declares nothing.
+    /// The sources that a catalog declares. A missing catalog is an error, never an empty list.
     async fn read(&self, digest: Digest) -> Result<BTreeMap<String, SourceSpec>, String> {
         let bodies = Arc::clone(&self.hub.bodies);
         let reading = spawn_blocking(move || {
-            let body = bodies.get(&digest).ok_or("the catalog of the root source is missing here")?;
-            Catalog::decode(&body).map_err(|error| format!("the catalog of the root source: {error}"))
+            let body = bodies.get(&digest).ok_or("the root source's catalog is missing on this replica")?;
+            Catalog::decode(&body).map_err(|error| format!("cannot decode the root source's catalog: {error}"))
         });
         let catalog = reading.await.map_err(|_| "reading a catalog panicked".to_owned())??;
         Ok(catalog.sources.into_iter().map(|(name, item)| (name, item.spec)).collect())
     }
 
-    /// Records what a source is. Where it lies elsewhere now, nothing of what was read before may
-    /// be published under its name.
+    /// Records a source's location in the log. If it moved, content from the old location must not be published any
+    /// more.
     async fn record(&mut self, spec: &Spec) -> Result<(), String> {
         self.end(&spec.name).await;
         self.hub.pokes.end(&spec.name);
@@ -239,7 +239,11 @@ impl Manager {
             return Ok(());
         }
         if !same && known.is_some_and(|known| known.head.is_some()) {
-            warn!(source = spec.name, url = spec.url, "the source lies elsewhere now: its head is accepted anew");
+            warn!(
+                source = spec.name,
+                url = spec.url,
+                "the source's URL, ref or path changed; its new head is accepted without a rewind check"
+            );
         }
         if !same {
             self.hub.leader.forget(&spec.name).await;
@@ -250,13 +254,13 @@ impl Manager {
         self.hub.leader.command(command).await.map(drop).map_err(|refused| refused.to_string())
     }
 
-    /// Ends following a source, for good on return: what it was about to hand in, of another place or of more than it
-    /// may do now, must not come afterwards.
+    /// Stops a poller and waits for it, so that it cannot later submit a commit from an old location or with old
+    /// permissions.
     async fn end(&mut self, name: &str) {
         let Some(mut running) = self.running.remove(name) else { return };
         if let Some(task) = running.task.take() {
             task.abort();
-            // Aborted is what it should be; a panic was its end already.
+            // The result is a cancellation or an earlier panic; the task is finished either way.
             drop(task.await);
         }
     }
@@ -273,20 +277,21 @@ impl Manager {
         Ok(())
     }
 
-    async fn refuse(&mut self, spec: Spec, why: &'static str) -> Result<(), String> {
+    async fn refuse(&mut self, spec: Spec, reason: &'static str) -> Result<(), String> {
         self.record(&spec).await?;
-        self.hub.node.source(&spec.name, |state| state.error = Some(why.to_owned()));
+        self.hub.node.source(&spec.name, |state| state.error = Some(reason.to_owned()));
         self.running.insert(spec.name.clone(), Running { spec, task: None });
         Ok(())
     }
 
-    /// As if its repository were empty: what that takes away is for the guard to judge.
+    /// Publishes an empty catalog for the source. The deletion guard decides whether its bundles are removed.
     async fn retire(&mut self, name: &str, fleet: &Fleet) -> Result<(), String> {
         self.end(name).await;
         self.hub.pokes.end(name);
-        info!(source = name, "the source is no longer declared: its bundles go as far as the guard lets them");
-        let why = format!("removed: {ROOT} no longer declares it; it goes from here with the last of its bundles");
-        self.hub.node.source(name, |state| state.error = Some(why));
+        info!(source = name, "the source is no longer declared; removing its bundles, subject to the deletion guard");
+        let reason =
+            format!("removed: {ROOT} no longer declares this source; it is listed until its last bundle is deleted");
+        self.hub.node.source(name, |state| state.error = Some(reason));
         let head = fleet.sources.get(name).and_then(|source| source.head.as_ref());
         let commit = head.map(|head| head.commit.clone()).unwrap_or_default();
         if has_bundles(fleet, name) {
@@ -297,7 +302,6 @@ impl Manager {
         Ok(())
     }
 
-    /// A head that declares nothing.
     async fn nothing(&self, name: &str, commit: String) -> Result<Prepared, String> {
         let catalog = Catalog::default();
         let body = catalog.encode();
@@ -324,7 +328,7 @@ impl Manager {
         self.hub.leader.command(command).await.map_err(|refused| refused.to_string())?;
         self.hub.node.forget_source(name);
         self.retired.remove(name);
-        info!(source = name, "nothing of the source is left");
+        info!(source = name, "removed the source after its last bundle was deleted");
         let (name, mirrors) = (name.to_owned(), self.places.mirrors.clone());
         let _ = spawn_blocking(move || remove_mirrors(&mirrors, &name, None)).await;
         Ok(())
@@ -352,18 +356,18 @@ impl Places {
     }
 }
 
-/// Removes the mirrors of a source, but for one. What cannot be removed costs room and no more.
-fn remove_mirrors(mirrors: &std::path::Path, name: &str, but: Option<&std::path::Path>) {
+/// Deletes a source's mirrors except `keep`. A failure only wastes disk space.
+fn remove_mirrors(mirrors: &std::path::Path, name: &str, keep: Option<&std::path::Path>) {
     let Ok(entries) = std::fs::read_dir(mirrors) else { return };
     for path in entries.filter_map(Result::ok).map(|entry| entry.path()) {
         let file = path.file_name().and_then(|file| file.to_str());
         let rest = file.and_then(|file| file.strip_prefix(name)?.strip_prefix('-'));
         let is_ours = rest.is_some_and(|rest| rest.len() == 8 && rest.bytes().all(|byte| byte.is_ascii_hexdigit()));
         if is_ours
-            && Some(&*path) != but
+            && Some(&*path) != keep
             && let Err(error) = std::fs::remove_dir_all(&path)
         {
-            warn!(path = %path.display(), %error, "an old mirror could not be removed");
+            warn!(path = %path.display(), %error, "cannot remove an old Git mirror");
         }
     }
 }
@@ -390,7 +394,7 @@ mod tests {
     const NONE: BTreeMap<String, &Spec> = BTreeMap::new();
 
     #[test]
-    fn what_is_declared_is_followed_and_begun_anew_where_it_changed() {
+    fn starts_declared_sources_and_restarts_changed_ones() {
         let fleet = fleet("https://h/root", &[], &[]);
         let (a, b) = (spec("a", "https://h/a"), spec("b", "https://h/b"));
         let wanted = [a.clone(), b.clone()];
@@ -399,13 +403,13 @@ mod tests {
         let moved = spec("b", "https://h/c");
         let running = BTreeMap::from([("a".to_owned(), &a), ("b".to_owned(), &moved)]);
         assert_eq!(steps(&fleet, &wanted, &running, &BTreeSet::new()), [follow(&b)]);
-        let less = Spec { may: None, ..b.clone() };
-        let running = BTreeMap::from([("a".to_owned(), &a), ("b".to_owned(), &less)]);
-        assert_eq!(steps(&fleet, &wanted, &running, &BTreeSet::new()), [follow(&b)], "what it may do changed");
+        let restricted = Spec { may: None, ..b.clone() };
+        let running = BTreeMap::from([("a".to_owned(), &a), ("b".to_owned(), &restricted)]);
+        assert_eq!(steps(&fleet, &wanted, &running, &BTreeSet::new()), [follow(&b)], "its permissions changed");
     }
 
     #[test]
-    fn what_is_no_longer_declared_is_forgotten_once_nothing_of_it_is_left() {
+    fn forgets_removed_source_after_its_last_bundle() {
         let retired: BTreeSet<String> = ["a".to_owned()].into();
         let left = fleet("https://h/root", &["a", "ab"], &["a/web", "ab/web", "main/web"]);
         let expected = [Step::Retire("a".into()), Step::Retire("ab".into())];
@@ -416,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_followed_only_beside_a_root_that_is_one() {
+    fn local_path_requires_local_root() {
         let a = spec("a", "/srv/a");
         let refused = steps(&fleet("https://h/root", &[], &[]), std::slice::from_ref(&a), &NONE, &BTreeSet::new());
         assert!(matches!(refused.as_slice(), [Step::Refuse(..)]), "{refused:?}");
@@ -425,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_sources_own_mirrors_are_removed() {
+    fn removes_only_the_sources_own_mirrors() {
         let dir = tempfile::tempdir().unwrap();
         for name in ["a-0123abcd", "a-deadbeef", "a-b-0123abcd", "a-other", "b-0123abcd"] {
             std::fs::create_dir(dir.path().join(name)).unwrap();

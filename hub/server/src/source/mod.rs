@@ -1,5 +1,4 @@
-//! Follows a source: fetches it when it is due, holds a rewind, and hands each new head, read and
-//! rendered, to the leader.
+//! Polls one source: fetches it when due, holds rewinds for approval, and submits each rendered commit to the leader.
 
 mod batch;
 mod instances;
@@ -38,59 +37,56 @@ pub use poke::{Followed, Pokes};
 pub use room::Room;
 pub use root::{check_root, lead};
 
-/// Name of the source that `drover-hub` is started with.
 pub const ROOT: &str = "main";
 
-/// What is followed, and how.
+/// The configuration of one source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spec {
-    /// Name of the source.
     pub name: String,
     /// A path or a URL.
     pub url: String,
     /// Branch, tag or commit.
     pub reference: String,
-    /// Folder within the repository; empty for its root.
+    /// Folder within the repository; empty for the top level.
     pub path: String,
-    /// Time between polls; left out, that of `limits` for where it lies.
+    /// Poll interval; `None` uses the default for a local or remote repository.
     pub poll: Option<Duration>,
-    /// A file with the secrets that its webhooks are signed with.
+    /// File containing the webhook secrets.
     pub hook_secret: Option<PathBuf>,
-    /// A file with a token, in place of credentials by name.
+    /// File containing an access token; an alternative to `credentials`.
     pub token_file: Option<PathBuf>,
-    /// Name of its credentials.
+    /// Name of a folder in `credentials_dir`.
     pub credentials: Option<String>,
-    /// The directory with a folder for each name of credentials.
     pub credentials_dir: Option<PathBuf>,
-    /// The keys of those who may sign; where they are given, a head must be signed.
+    /// If set, the head commit must be signed by one of these keys.
     pub signers: Option<Signers>,
-    /// Whether a head that does not descend from the one before is followed without an operator's
-    /// word.
+    /// Whether to accept a head that does not descend from the previous one without approval.
     pub follows_rewinds: bool,
-    /// What it may declare, and where its bundles may go; `None` is the root source.
+    /// The source's permissions; `None` for the root source, which is unrestricted.
     pub may: Option<May>,
-    /// The directory for the mirrors of all sources.
+    /// Contains the Git mirrors of all sources.
     pub mirrors: PathBuf,
 }
 
 impl Spec {
-    /// The mirror: another one for each URL, so that histories never mix.
+    /// The mirror's path depends on the URL, so that histories never mix.
     fn mirror(&self) -> PathBuf {
         let mut url = Digest::of(self.url.as_bytes()).to_string();
         url.truncate(8);
         self.mirrors.join(format!("{}-{url}", self.name))
     }
 
-    /// Whether it lies on this machine.
     fn is_local(&self) -> bool {
         is_local(&self.url)
     }
 
-    /// The file or folder with its credentials.
+    /// The token file or credentials folder.
     fn credentials(&self) -> Result<Option<PathBuf>, String> {
         let Some(name) = &self.credentials else { return Ok(self.token_file.clone()) };
         let Some(dir) = &self.credentials_dir else {
-            return Err(format!("the source names credentials {name:?}: start drover-hub with --credentials-dir DIR"));
+            return Err(format!(
+                "the source uses credentials {name:?}, but drover-hub was started without --credentials-dir"
+            ));
         };
         hub_git::credentials_folder(dir, name).map(Some).map_err(|error| error.to_string())
     }
@@ -100,29 +96,27 @@ fn is_local(url: &str) -> bool {
     hub_git::place(url) == Place::Local
 }
 
-/// One source under way.
 struct Follower {
     hub: Arc<Hub>,
     spec: Spec,
     fetcher: Fetcher,
     preparer: Preparer,
-    /// The commit that the leader was given.
+    /// The commit last submitted to the leader.
     given: Option<String>,
 }
 
-/// What is to be done next.
+/// Why the poller woke up.
 enum Due {
-    /// To look at the source.
     Look,
-    /// To render more of the head.
+    /// The leader needs additional renderings of the current commit.
     More(Asked),
-    /// To render again what failed.
+    /// Failed renderings are due for a retry.
     Again,
-    /// To hand over what was rendered late.
+    /// Slow renderings have finished.
     Late,
 }
 
-/// Follows a source until the hub stops.
+/// Polls a source until the hub stops.
 async fn follow(hub: Arc<Hub>, spec: Spec, fetcher: Fetcher) {
     let place = hub_git::place(&spec.url);
     let preparer = Preparer::new(Arc::clone(&hub), spec.clone(), spec.mirror());
@@ -135,7 +129,7 @@ async fn follow(hub: Arc<Hub>, spec: Spec, fetcher: Fetcher) {
     let mut follower = Follower { hub, spec, fetcher, preparer, given: None };
     let start = Instant::now();
     let millis = || u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
-    let (mut poked, name) = (None, follower.spec.name.clone());
+    let (mut last_approved, name) = (None, follower.spec.name.clone());
     loop {
         let given = follower.given.clone();
         let wait = Duration::from_millis(schedule.next_millis().saturating_sub(millis()));
@@ -146,52 +140,51 @@ async fn follow(hub: Arc<Hub>, spec: Spec, fetcher: Fetcher) {
             () = follower.preparer.came() => Due::Late,
             () = followed.poked() => {
                 schedule.hooked();
-                // It may not be due yet.
+                // Webhook fetches are rate-limited, so one may not be due yet.
                 continue;
             }
             Ok(()) = missing.changed() => {
                 Due::More(missing.borrow_and_update().get(&name).cloned().unwrap_or_default())
             }
-            // Once for each: where the source cannot be reached, the schedule says when to try again.
+            // Fetch once per approval; if that fails, the schedule decides when to retry.
             Ok(now) = applied.wait_for(|now| {
-                approved(log::fleet(now), &name, given.as_deref()).is_some_and(|commit| poked.as_deref() != Some(commit))
+                approved(log::fleet(now), &name, given.as_deref()).is_some_and(|commit| last_approved.as_deref() != Some(commit))
             }) => {
-                poked = approved(log::fleet(&now), &name, given.as_deref()).map(str::to_owned);
+                last_approved = approved(log::fleet(&now), &name, given.as_deref()).map(str::to_owned);
                 schedule.poke();
                 Due::Look
             }
         };
-        let dice = jitter_millis(1 << 20) as f64 / f64::from(1 << 20);
+        let jitter = jitter_millis(1 << 20) as f64 / f64::from(1 << 20);
         match due {
             Due::Look => {}
             Due::More(_) | Due::Again | Due::Late => {
                 let given = match due {
-                    // What another head needs is none of this one's business.
+                    // Ignore requests for a different commit.
                     Due::More(more) if more.inputs.is_empty() || !follower.preparer.is_at(&more.commit) => continue,
                     Due::More(more) => follower.give_more(&more.inputs).await,
                     Due::Late => follower.give_more(&[]).await,
                     _ => follower.try_again().await,
                 };
                 if let Err(reason) = given {
-                    // The next look gives the whole head again.
-                    schedule.failed(millis(), &reason, dice);
+                    // The next poll submits the whole commit again.
+                    schedule.failed(millis(), &reason, jitter);
                 }
                 continue;
             }
         }
-        let looked = tokio::select! {
+        let result = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            looked = follower.look() => looked,
+            result = follower.look() => result,
         };
-        follower.tell(looked.as_ref().err());
-        match looked {
-            Ok(()) => schedule.succeeded(millis(), dice),
-            Err(reason) => schedule.failed(millis(), &reason, dice),
+        follower.tell(result.as_ref().err());
+        match result {
+            Ok(()) => schedule.succeeded(millis(), jitter),
+            Err(reason) => schedule.failed(millis(), &reason, jitter),
         }
     }
 }
 
-/// Waits for an instant; for ever where there is none.
 async fn reached(instant: Option<Instant>) {
     match instant {
         Some(instant) => tokio::time::sleep_until(instant.into()).await,
@@ -199,15 +192,14 @@ async fn reached(instant: Option<Instant>) {
     }
 }
 
-/// The rewind that an operator approved and that was not followed yet.
+/// The commit of an approved rewind that has not been submitted yet.
 fn approved<'a>(fleet: &'a hub_core::state::Fleet, source: &str, given: Option<&str>) -> Option<&'a str> {
     let rewind = fleet.sources.get(source)?.rewind.as_ref()?;
-    let waits = rewind.approved && given != Some(&rewind.commit);
-    waits.then_some(rewind.commit.as_str())
+    let is_pending = rewind.approved && given != Some(&rewind.commit);
+    is_pending.then_some(rewind.commit.as_str())
 }
 
 impl Follower {
-    /// Fetches, and goes on with what is new.
     async fn look(&mut self) -> Result<(), String> {
         let state = self.hub.state();
         let accepted = state
@@ -219,11 +211,11 @@ impl Follower {
         match self.fetch(accepted.clone()).await {
             Ok(fetched) => {
                 self.hub.metrics.fetches.inc();
-                let arrived = self.arrived(fetched.commit, accepted.clone()).await;
-                if arrived.is_err() {
+                let result = self.arrived(fetched.commit, accepted.clone()).await;
+                if result.is_err() {
                     self.go_on_without(accepted).await;
                 }
-                arrived
+                result
             }
             Err(reason) => {
                 self.hub.metrics.fetches_failed.inc();
@@ -242,13 +234,13 @@ impl Follower {
             signers: self.spec.signers.clone(),
             accepted,
         };
-        // The root waits for nobody: others that hang must not keep it from being mended.
+        // The root bypasses the limiter, so that hanging sources cannot block the commit that fixes them.
         let _room = match self.spec.name == ROOT {
             true => None,
             false => self.hub.fetches.enter(&hub_git::host(&self.spec.url)).await,
         };
         let fetched = self.fetcher.fetch(&source).await;
-        // What is wrong with the mirror is wrong with this machine: another replica may do better.
+        // A mirror error is a fault of this machine, and another replica may be able to take over.
         self.hub.bodies.note_disk("mirrors", !matches!(fetched, Err(hub_git::FetchError::Mirror { .. })));
         fetched.map_err(|error| error.to_string())
     }
@@ -260,21 +252,21 @@ impl Follower {
         if self.given.as_ref() == Some(&commit) {
             return Ok(());
         }
-        info!(source = self.spec.name, %commit, "saw a new head");
+        info!(source = self.spec.name, %commit, "fetched a new commit");
         if let Some(accepted) = accepted.filter(|accepted| *accepted != commit) {
             let rewind = self.rewind(&accepted, &commit).await?;
             if let Some(reason) = rewind.filter(|_| !self.is_approved(&commit)) {
                 if !self.spec.follows_rewinds {
                     return self.hold(commit, accepted, &reason).await;
                 }
-                warn!(source = self.spec.name, %commit, %accepted, reason, "the source was rewound, and is followed as declared");
+                warn!(source = self.spec.name, %commit, %accepted, reason, "the source's history was rewritten; following it because of onRewind");
             }
         }
         self.give(commit).await
     }
 
-    /// Why a head counts as a rewind. What is not known must not pass for a descendant, nor keep the
-    /// source where it is for ever.
+    /// Why a commit counts as a rewind, if it does. Unknown ancestry counts too, so that it is neither accepted
+    /// silently nor blocked without a way to approve it.
     async fn rewind(&self, accepted: &str, commit: &str) -> Result<Option<String>, String> {
         match hub_git::is_descendant(self.preparer.mirror(), accepted, commit).await {
             Ok(true) => Ok(None),
@@ -284,13 +276,13 @@ impl Follower {
         }
     }
 
-    /// A rewind that waited is over once the source is at the accepted head again.
+    /// Clears a pending rewind when the source returns to the accepted commit.
     async fn came_back(&self, commit: &str) -> Result<(), String> {
         let state = self.hub.state();
         if state.fleet().sources.get(&self.spec.name).is_none_or(|source| source.rewind.is_none()) {
             return Ok(());
         }
-        info!(source = self.spec.name, %commit, "the source is at the accepted head again");
+        info!(source = self.spec.name, %commit, "the source is back at the accepted commit");
         let command = Command::Rewind { source: self.spec.name.clone(), commit: commit.to_owned() };
         self.hub.leader.command(command).await.map(drop).map_err(|refused| refused.to_string())
     }
@@ -299,13 +291,13 @@ impl Follower {
         approved(self.hub.state().fleet(), &self.spec.name, self.given.as_deref()) == Some(commit)
     }
 
-    /// A head that is not known to descend from the accepted one waits for an operator's word.
+    /// Records a rewind, which then waits for an operator's approval.
     async fn hold(&mut self, commit: String, accepted: String, reason: &str) -> Result<(), String> {
         let state = self.hub.state();
         let known = state.fleet().sources.get(&self.spec.name);
         let rewind = known.and_then(|source| source.rewind.as_ref());
         if rewind.is_none_or(|rewind| rewind.commit != commit) {
-            warn!(source = self.spec.name, %commit, %accepted, reason, "the source was rewound: held");
+            warn!(source = self.spec.name, %commit, %accepted, reason, "the source's history was rewritten; holding the new commit for approval");
             let command = Command::Rewind { source: self.spec.name.clone(), commit };
             self.hub.leader.command(command).await.map_err(|refused| refused.to_string())?;
         }
@@ -313,47 +305,46 @@ impl Follower {
         Ok(())
     }
 
-    /// Without a new head the accepted one still says what clusters that join should run.
+    /// Submits the accepted commit if none has been submitted, so that clusters that join still get goals.
     async fn go_on_without(&mut self, accepted: Option<String>) {
         let Some(commit) = accepted.filter(|_| self.given.is_none()) else { return };
         if let Err(reason) = self.give(commit).await {
-            warn!(source = self.spec.name, reason, "the accepted head cannot be read");
+            warn!(source = self.spec.name, reason, "cannot read the accepted commit");
         }
     }
 
     async fn give(&mut self, commit: String) -> Result<(), String> {
         let prepared = self.preparer.prepare(&commit).await?;
-        let under_way = self.preparer.under_way();
-        info!(source = self.spec.name, %commit, under_way, "read a head");
+        let in_flight = self.preparer.under_way();
+        info!(source = self.spec.name, %commit, under_way = in_flight, "prepared a commit");
         self.hub.leader.prepared(prepared).await.map_err(|refused| refused.to_string())?;
         self.given = Some(commit);
         Ok(())
     }
 
-    /// Renders again what failed for a reason that may have passed.
     async fn try_again(&mut self) -> Result<(), String> {
         let again = self.preparer.again().await;
         self.hand_over(again).await
     }
 
-    /// Clusters came that need other renderings of the same head, or some of them came late.
+    /// Renders `missing` for the current commit, and collects renderings that finished late.
     async fn give_more(&mut self, missing: &[RenderInput]) -> Result<(), String> {
         let more = self.preparer.prepare_more(missing).await;
         self.hand_over(more).await
     }
 
-    /// Gives the leader more of the same head.
+    /// Submits an updated version of the current commit.
     async fn hand_over(&mut self, more: Result<Option<Arc<Prepared>>, String>) -> Result<(), String> {
         match more {
             Ok(None) => {}
             Ok(Some(prepared)) => {
-                let (commit, under_way) = (&prepared.commit, self.preparer.under_way());
-                info!(source = self.spec.name, %commit, under_way, "rendered more of a head");
-                // A leader that is gone needs nothing.
+                let (commit, in_flight) = (&prepared.commit, self.preparer.under_way());
+                info!(source = self.spec.name, %commit, under_way = in_flight, "rendered more bundles of a commit");
+                // This fails only if the hub is stopping.
                 drop(self.hub.leader.prepared(prepared).await);
             }
             Err(reason) => {
-                warn!(source = self.spec.name, reason, "more of the head cannot be rendered now");
+                warn!(source = self.spec.name, reason, "cannot render the remaining bundles of the commit");
                 self.given = None;
                 return Err(reason);
             }
@@ -363,7 +354,7 @@ impl Follower {
 
     fn tell(&self, error: Option<&String>) {
         if let Some(reason) = error {
-            warn!(source = self.spec.name, reason, "the source cannot be followed now");
+            warn!(source = self.spec.name, reason, "cannot update the source");
         }
         self.hub.node.source(&self.spec.name, |state| match error {
             Some(reason) => state.error = Some(reason.clone()),

@@ -1,4 +1,4 @@
-//! Sources that are followed, and how others say that one should be looked at now.
+//! Lets webhooks trigger an immediate fetch of a running source.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,54 +9,47 @@ use tokio::sync::Notify;
 
 use super::Spec;
 
-/// A source that is followed.
+/// The webhook settings and wake-up signal of one poller.
 #[derive(Debug)]
 pub struct Followed {
-    /// Its name.
     pub name: String,
-    /// A path or a URL.
     pub url: String,
-    /// Branch, tag or commit.
     pub reference: String,
-    /// A file with the secrets that its webhooks are signed with.
+    /// File containing the webhook secrets.
     pub hook_secret: Option<PathBuf>,
-    /// Whether the file cannot be read, as was said already.
+    /// Whether the last read of that file failed.
     told: AtomicBool,
-    /// Holds one permit at most: however often it is asked for, it is one look.
+    /// Stores at most one permit, so repeated triggers cause one fetch.
     due: Notify,
 }
 
 impl Followed {
-    /// Whether its secrets can be read now; whether that is news.
+    /// Records whether the secret file is readable. Returns whether that changed.
     pub fn found(&self, readable: bool) -> bool {
         self.told.swap(!readable, Ordering::Relaxed) == readable
     }
 
-    /// It should be looked at now, though no poll is due.
     pub fn poke(&self) {
         self.due.notify_one();
     }
 
-    /// Resolves once somebody asked for a look.
     pub(super) async fn poked(&self) {
         self.due.notified().await;
     }
 }
 
-/// The sources that are followed now.
+/// The triggers of all running pollers.
 #[derive(Debug, Default)]
 pub struct Pokes {
     sources: Mutex<BTreeMap<String, Arc<Followed>>>,
 }
 
 impl Pokes {
-    /// All of them, by name.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Followed>> {
         self.lock().values().cloned().collect()
     }
 
-    /// From now on a source is followed.
     pub(super) fn begin(&self, spec: &Spec) -> Arc<Followed> {
         let followed = Arc::new(Followed {
             name: spec.name.clone(),
@@ -70,12 +63,10 @@ impl Pokes {
         followed
     }
 
-    /// It is followed no longer.
     pub(super) fn end(&self, source: &str) {
         self.lock().remove(source);
     }
 
-    /// None is followed any more from here.
     pub(super) fn clear(&self) {
         self.lock().clear();
     }

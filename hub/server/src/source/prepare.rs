@@ -1,5 +1,7 @@
-//! From a commit to a head that can be published: read, parse, render what is new, store the
-//! bodies. What was rendered before, by any leader, is not rendered again.
+//! Prepares a commit for publishing: reads, parses and renders it, and stores the bodies.
+//!
+//! Renderings recorded in the log by any leader are reused. A source's permissions are enforced only in `hub_core`,
+//! when the catalog is parsed and when goals are computed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -24,27 +26,26 @@ use crate::bodies::Bodies;
 use crate::hub::Hub;
 use crate::leader::{Prepared, assignable};
 
-/// What is kept from one commit of a source to the next.
+/// Keeps caches and results from one commit of a source to the next.
 pub(super) struct Preparer {
     hub: Arc<Hub>,
     spec: Spec,
     mirror: PathBuf,
-    /// The last catalog: what is defective keeps its last good form.
+    /// The previous catalog. A defective declaration keeps its last valid form.
     last: Option<Arc<Catalog>>,
     cache: catalog::Cache,
     renders: Renders,
-    /// The head that was prepared last.
+    /// The commit prepared last.
     head: Option<Head>,
 }
 
-/// A head that was prepared.
 struct Head {
     prepared: Arc<Prepared>,
-    /// Its files without their content.
+    /// Its file list, without content.
     snapshot: Snapshot,
-    /// What is wrong with it beside its renderings.
+    /// Its defects, except those from rendering.
     defects: Vec<Defect>,
-    /// What its clusters need rendered, each with its bundle.
+    /// The render inputs that its clusters need, each with its bundle.
     inputs: Vec<(Digest, String)>,
 }
 
@@ -58,31 +59,29 @@ impl Preparer {
         &self.mirror
     }
 
-    /// When there is something to render again; `None` where nothing waits.
+    /// When the next failed rendering is due for a retry.
     pub(super) fn due(&self) -> Option<Instant> {
         self.renders.due()
     }
 
-    /// Whether this commit is the head that was prepared last.
     pub(super) fn is_at(&self, commit: &str) -> bool {
         self.head.as_ref().is_some_and(|head| head.prepared.commit == commit)
     }
 
-    /// Renderings of the head that are under way.
+    /// The number of the commit's renderings that are still running.
     pub(super) fn under_way(&self) -> usize {
         self.head.iter().flat_map(|head| &head.inputs).filter(|(input, _)| self.renders.is_under_way(input)).count()
     }
 
-    /// Waits until more of the head was rendered than was handed over.
+    /// Resolves when there are finished renderings that have not been submitted.
     pub(super) async fn came(&mut self) {
         match self.head {
             Some(_) => self.renders.came().await,
-            // There is nothing that it would be more of.
             None => std::future::pending().await,
         }
     }
 
-    /// Reads a commit that lies in the mirror. The bodies are durable on return.
+    /// Prepares a commit from the mirror. Its bodies are durable on return.
     pub(super) async fn prepare(&mut self, commit: &str) -> Result<Arc<Prepared>, String> {
         let state = self.hub.state();
         if self.last.is_none() {
@@ -93,13 +92,13 @@ impl Preparer {
         let (mut snapshot, parsed) = self.parse(tree.snapshot).await?;
         let catalog = Arc::new(parsed.catalog);
         let wanted = self.wanted(&catalog, &mut snapshot).await?;
-        // Each rendering reads its own.
+        // Each render batch loads the files it needs.
         empty(&mut snapshot);
         let tools = self.tools().await?;
         let clusters = expected(state.fleet(), &catalog);
         let combinations = combinations(&catalog, &wanted.recipes, &clusters, &tools);
         let inputs: Vec<RenderInput> = combinations.iter().map(|one| one.input.clone()).collect();
-        // Before anything that the head before still needs is given up.
+        // Store first: this can fail, and the previous commit's renderings are cancelled below.
         let catalog_digest = self.store_catalog(&catalog).await?;
         let mut current: BTreeSet<Digest> = inputs.iter().map(|input| input.digest).collect();
         let before = self.head.as_ref().map(|head| &*head.prepared);
@@ -111,7 +110,7 @@ impl Preparer {
         let mut needed = named(&inputs);
         let mut renderings = Renderings::default();
         self.renders.render(inputs, &snapshot, before.map(|before| &before.renderings), &mut renderings).await?;
-        // The leader asks for the clusters of templates that finish later.
+        // For templates that finish later, the leader requests the per-cluster renderings.
         let instances = super::instances::inputs(&combinations, &clusters, &renderings);
         self.renders.also(&instances);
         needed.extend(named(&instances));
@@ -126,37 +125,35 @@ impl Preparer {
         Ok(self.keep(prepared, snapshot, kept, needed))
     }
 
-    /// The same head, after what failed for a reason that may pass was tried again.
+    /// Retries the renderings that failed with a transient error.
     pub(super) async fn again(&mut self) -> Result<Option<Arc<Prepared>>, String> {
-        let again = self.try_due().await;
+        let result = self.try_due().await;
         self.renders.put_off();
-        again
+        result
     }
 
     async fn try_due(&mut self) -> Result<Option<Arc<Prepared>>, String> {
         let Some(head) = &self.head else { return Ok(None) };
         let (commit, tools) = (head.prepared.commit.clone(), head.prepared.tools.clone());
         if self.tools().await? != tools {
-            // Another program renders now, so everything has another address.
+            // A tool's version changed, which changes every cache key.
             return self.prepare(&commit).await.map(Some);
         }
         let due = self.renders.due_now();
         self.prepare_more(&due).await
     }
 
-    /// The versions of the programs; they may have to be asked.
+    /// The tool versions. May run the tools to find out.
     async fn tools(&self) -> Result<Tools, String> {
         let renderer = Arc::clone(&self.hub.renderer);
-        spawn_blocking(move || renderer.tools())
-            .await
-            .map_err(|_| panicked("asking helm and kustomize for their versions"))
+        spawn_blocking(move || renderer.tools()).await.map_err(|_| panicked("querying the helm and kustomize versions"))
     }
 
-    /// The same head with more renderings: clusters came that use other combinations, or some of it came late.
+    /// The current commit, extended by `missing` and by renderings that finished late.
     pub(super) async fn prepare_more(&mut self, missing: &[RenderInput]) -> Result<Option<Arc<Prepared>>, String> {
         let Some(Head { prepared: last, snapshot, defects, mut inputs }) = self.head.take() else { return Ok(None) };
         let mut prepared = Prepared { defects: defects.clone(), ..Prepared::clone(&last) };
-        // The files are those of this head, so what was asked for of another one is not there.
+        // Skip inputs whose files belong to a different commit.
         let known = |input: &RenderInput| {
             input.all_files().all(|file| snapshot.files.get(&file.path).is_some_and(|found| found.id == file.id))
         };
@@ -175,7 +172,7 @@ impl Preparer {
         }
     }
 
-    /// `defects` are those beside what is wrong with renderings.
+    /// Adds the rendering defects to `prepared` and makes it the current commit. `defects` are all the other defects.
     fn keep(
         &mut self,
         mut prepared: Prepared,
@@ -193,7 +190,7 @@ impl Preparer {
         prepared
     }
 
-    /// What is to be said of bundles of which something is still under way.
+    /// Defects that hold the bundles whose renderings are still running.
     fn late(&self, catalog: &Catalog, inputs: &[(Digest, String)]) -> BTreeSet<Defect> {
         let late = inputs.iter().filter(|(input, _)| self.renders.is_under_way(input));
         let message = "is still being rendered";
@@ -214,34 +211,34 @@ impl Preparer {
         Ok((snapshot, parsed))
     }
 
-    /// The recipes; whatever files they follow from are read on the way.
+    /// Computes the render recipes, loading the files that they refer to.
     async fn wanted(&self, catalog: &Arc<Catalog>, snapshot: &mut Snapshot) -> Result<desired::Wanted, String> {
-        let mut room = limits::FOLLOWED_BYTES_MAX as u64;
-        // A file names the next, as deep as charts and kustomizations may go: there are no more turns.
-        let mut turns = Turns::default();
+        let mut budget = limits::FOLLOWED_BYTES_MAX as u64;
+        // Files can refer to further files. The nesting limit of charts and kustomizations bounds this loop.
+        let mut resolver = Turns::default();
         loop {
             let (known, catalog) = (std::mem::take(snapshot), Arc::clone(catalog));
             let (renderer, is_local) = (Arc::clone(&self.hub.renderer), self.is_local());
             let work = spawn_blocking(move || {
                 let rules = Rules { kube_version: &renderer.kube_version, is_local };
-                let wanted = turns.next(&catalog, &known, rules);
-                (known, wanted, turns)
+                let wanted = resolver.next(&catalog, &known, rules);
+                (known, wanted, resolver)
             });
-            let (known, wanted, after) = work.await.map_err(|_| panicked("working out what to render"))?;
-            (*snapshot, turns) = (known, after);
+            let (known, wanted, after) = work.await.map_err(|_| panicked("computing render recipes"))?;
+            (*snapshot, resolver) = (known, after);
             if wanted.asks.is_empty() {
                 return Ok(wanted);
             }
-            // What was asked for and has no content is too large, and whoever needs it says so.
+            // A requested file that stays unloaded is too large, which the bundle that needs it reports.
             snapshot.asked.extend(wanted.asks.iter().cloned());
             let sizes = sizes(&self.mirror, snapshot, &wanted.asks).await?;
-            let (paths, left) = first_within(wanted.asks, &sizes, room);
-            room = left;
+            let (paths, remaining) = first_within(wanted.asks, &sizes, budget);
+            budget = remaining;
             self.fill(snapshot, &paths).await?;
         }
     }
 
-    /// Whether whoever writes to the root source has this machine anyway.
+    /// Whether the root source is a local path, in which case its authors already have access to this machine.
     fn is_local(&self) -> bool {
         let state = self.hub.state();
         state.fleet().sources.get(super::ROOT).is_some_and(|root| super::is_local(&root.url))
@@ -255,7 +252,7 @@ impl Preparer {
         let body = catalog.encode();
         if body.len() > limits::BODY_BYTES_MAX {
             return Err(format!(
-                "its declarations come to {} bytes, more than {}: split it into several sources",
+                "the source's declarations total {} bytes, over the limit of {}; split it into several sources",
                 body.len(),
                 limits::BODY_BYTES_MAX
             ));
@@ -263,19 +260,18 @@ impl Preparer {
         let digest = Digest::of(&body);
         let bodies = Arc::clone(&self.hub.bodies);
         let put = spawn_blocking(move || bodies.put(&[(digest, Kind::Catalog, &body)]));
-        put.await.map_err(|_| panicked("storing"))?.map_err(|error| error.to_string())?;
+        put.await.map_err(|_| panicked("storing a catalog"))?.map_err(|error| error.to_string())?;
         Ok(digest)
     }
 }
 
-/// Lets go of all content.
 fn empty(snapshot: &mut Snapshot) {
     for file in snapshot.files.values_mut() {
         file.bytes = None;
     }
 }
 
-/// The clusters as they will be once this catalog counts: declared ones have its labels.
+/// The clusters as they will be once this catalog is published, with its labels.
 fn expected(fleet: &Fleet, catalog: &Catalog) -> Vec<ClusterFacts> {
     let mut clusters: BTreeMap<String, ClusterFacts> =
         assignable(fleet).map(|cluster| (cluster.name.clone(), cluster)).collect();
@@ -290,7 +286,7 @@ fn expected(fleet: &Fleet, catalog: &Catalog) -> Vec<ClusterFacts> {
     clusters.into_values().filter(|one| catalog.sees(&one.labels)).collect()
 }
 
-/// What these clusters need rendered. What a bundle lacks for it is said when goals are made.
+/// The render inputs that these clusters need. Errors are skipped here and reported when goals are computed.
 fn combinations(
     catalog: &Catalog,
     recipes: &BTreeMap<String, Recipe>,
@@ -304,12 +300,11 @@ fn combinations(
     let of_one = |(full, recipe): (&String, &Recipe)| {
         recipe.combinations(catalog.bundles.get(full)?, &common, clusters, tools).ok()
     };
-    // A dependency may only lack variables of another source. The leader knows those, and asks for the right input.
+    // A dependency may lack only variables from another source. The leader has those, and requests the correct input.
     let is_complete = |input: &RenderInput| input.providers.iter().all(|provider| provider.input.is_some());
     recipes.iter().filter_map(of_one).flatten().filter(|one| is_complete(&one.input)).collect()
 }
 
-/// What these inputs are, and for which bundles.
 fn named(inputs: &[RenderInput]) -> Vec<(Digest, String)> {
     inputs.iter().map(|input| (input.digest, input.bundle.clone())).collect()
 }

@@ -1,5 +1,7 @@
-//! Renders the inputs of bundles side by side, and stores what comes out. What does not end takes the turn of
-//! nobody else: a bundle begins with one of its inputs, and who is at it for long makes room.
+//! Renders the inputs of bundles concurrently and stores the results.
+//!
+//! A hanging rendering must not block other bundles, so each bundle starts with a single input, and slow renderings
+//! give up their slot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,13 +23,12 @@ use super::under_way::{Teller, Wanted};
 use crate::bodies::Bodies;
 use crate::hub::Hub;
 
-/// What became of one input.
 pub(super) enum Became {
-    /// With what is worth knowing of it.
+    /// Success, with notes.
     Rendered(Rendering, Vec<Defect>),
-    /// Something is wrong with it.
+    /// A permanent error in the input.
     Defective(Vec<Defect>),
-    /// Something is wrong that may be otherwise in a minute; nothing is said where it was not begun.
+    /// An error that may go away on retry. The list is empty if the rendering was not started.
     Passing(Vec<Defect>),
 }
 
@@ -38,38 +39,35 @@ impl From<Unrendered> for Became {
     }
 }
 
-/// What fetching a chart gave.
 type Fetched = Result<(), String>;
 
-/// A chart from elsewhere: where it lies, the name of the credentials for it, and what it must be.
+/// A remote chart: its origin, the name of its credentials and its expected digest.
 type Fetch = (Origin, Option<String>, Digest);
 
-/// What the renderings of one round, in however many parts, know of each other.
+/// State shared by all batches of one job.
 #[derive(Default)]
 pub(super) struct Round {
-    /// Bundles of which one combination ran out of time or memory, or has no chart: so would the others.
+    /// Bundles in which an input ran out of time or memory, or lacked its chart. Their other inputs would fail too.
     stuck: Mutex<BTreeSet<String>>,
-    /// Charts from elsewhere: each is asked for once, whatever comes of it.
+    /// Each remote chart is fetched once per job, even if that fails.
     charts: Mutex<BTreeMap<Vec<Fetch>, Arc<OnceCell<Fetched>>>>,
 }
 
-/// What is done about an input.
 type Act<T> = Box<dyn Fn(&RenderInput) -> T + Send + Sync>;
 
-/// How an input is rendered. All of it blocks.
+/// The blocking steps of a rendering; tests replace them.
 pub(super) struct Means {
-    /// Whether nothing need be fetched for it.
+    /// Whether the input's charts are already cached.
     pub(super) is_here: Act<bool>,
-    /// Sees that its chart is here.
+    /// Downloads its charts.
     pub(super) fetch: Act<Fetched>,
-    /// Renders it; `None` where that was given up, since nobody wants it any more.
+    /// Returns `None` if the rendering was cancelled.
     pub(super) render: Act<Option<Became>>,
 }
 
 impl Means {
-    /// Those of a hub, over files that lie in memory.
     pub(super) fn of(hub: Arc<Hub>, files: Snapshot, wanted: Wanted) -> Self {
-        let (fetcher, keeper) = (Arc::clone(&hub), Arc::clone(&hub));
+        let (fetcher, checker) = (Arc::clone(&hub), Arc::clone(&hub));
         let render = move |input: &RenderInput| {
             let is_wanted = || wanted.has(&input.digest) && !*hub.stop.borrow();
             if !is_wanted() {
@@ -92,34 +90,34 @@ impl Means {
                 Ok(mut rendered) => {
                     let notes = std::mem::take(&mut rendered.notes);
                     let stored = store(rendered, &hub.bodies);
-                    stored.map_or_else(|why| broke(input, why), |rendering| Became::Rendered(rendering, notes))
+                    stored.map_or_else(|reason| broke(input, reason), |rendering| Became::Rendered(rendering, notes))
                 }
                 Err(unrendered) => unrendered.into(),
             };
-            // What did not come to its end may have been ended for that.
+            // A transient failure may be the result of the cancellation itself.
             (is_wanted() || !matches!(became, Became::Passing(_))).then_some(became)
         };
         Self {
-            is_here: Box::new(move |input| keeper.renderer.is_here(input)),
+            is_here: Box::new(move |input| checker.renderer.is_here(input)),
             fetch: Box::new(move |input| fetcher.renderer.fetch(input)),
             render: Box::new(render),
         }
     }
 }
 
-/// A part of a round.
+/// A batch whose files are in memory.
 pub(super) struct Part {
     pub(super) round: Arc<Round>,
     pub(super) means: Means,
     pub(super) turns: Arc<Turns>,
-    /// Room for fetches of charts.
+    /// Limits chart downloads.
     pub(super) fetches: Arc<Room>,
     pub(super) teller: Arc<Teller<Became>>,
-    /// The room that its files take: of the source's, and of the hub's.
+    /// The source's and the hub's memory permits for the files.
     pub(super) _room: [Option<OwnedSemaphorePermit>; 2],
 }
 
-/// Renders the inputs of one bundle: one first, and where that ends, the others side by side.
+/// Renders a bundle's first input, and then the others concurrently.
 pub(super) async fn bundle(part: Arc<Part>, inputs: Vec<RenderInput>) {
     let mut inputs = inputs.into_iter();
     if let Some(first) = inputs.next() {
@@ -134,7 +132,7 @@ async fn one(part: &Arc<Part>, input: RenderInput) {
         Some(Err(message)) => return part.tell(input, Became::Passing(vec![at(LOCK_FILE, message)])),
         Some(Ok(())) => {}
     }
-    let turn = part.turns.begin(&input.bundle).await;
+    let slot = part.turns.begin(&input.bundle).await;
     if !part.is_wanted(&input) {
         return part.teller.skip(input.digest);
     }
@@ -142,7 +140,7 @@ async fn one(part: &Arc<Part>, input: RenderInput) {
         return part.tell(input, Became::Passing(Vec::new()));
     }
     let (means, rendered) = (Arc::clone(part), input.clone());
-    match turn.over(spawn_blocking(move || (means.means.render)(&rendered))).await {
+    match slot.over(spawn_blocking(move || (means.means.render)(&rendered))).await {
         Ok(Some(became)) => part.tell(input, became),
         Ok(None) => part.teller.skip(input.digest),
         Err(_) => {
@@ -152,9 +150,9 @@ async fn one(part: &Arc<Part>, input: RenderInput) {
     }
 }
 
-/// What lies with this hub, and may be otherwise in a minute.
-pub(super) fn broke(input: &RenderInput, why: String) -> Became {
-    Became::Passing(vec![at(&input.path, why)])
+/// A failure caused by this hub instead of the input.
+pub(super) fn broke(input: &RenderInput, reason: String) -> Became {
+    Became::Passing(vec![at(&input.path, reason)])
 }
 
 fn at(file: &str, message: String) -> Defect {
@@ -173,21 +171,21 @@ impl Part {
         self.teller.tell(input, became);
     }
 
-    /// Sees that the chart of an input is here; `None` where nobody wants it any more. Others that need it wait
-    /// meanwhile, and take nobody's turn.
+    /// Downloads an input's charts if needed; `None` if it was cancelled. Other inputs that need the same charts wait
+    /// without taking a render slot.
     async fn fetched(self: &Arc<Self>, input: &RenderInput) -> Option<Fetched> {
         let archives = input.archives();
         let Some((origin, ..)) = archives.first() else { return Some(Ok(())) };
-        let (looker, one) = (Arc::clone(self), input.clone());
-        // Where it cannot be told, it is asked for.
-        if spawn_blocking(move || (looker.means.is_here)(&one)).await.unwrap_or(false) {
+        let (run, one) = (Arc::clone(self), input.clone());
+        // If the check panics, download.
+        if spawn_blocking(move || (run.means.is_here)(&one)).await.unwrap_or(false) {
             return Some(Ok(()));
         }
         let chart =
             archives.iter().map(|&(origin, name, digest)| (origin.clone(), name.map(str::to_owned), digest)).collect();
         let slot = Arc::clone(lock(&self.round.charts).entry(chart).or_default());
         let fetch = || async {
-            let _place = self.fetches.enter(&origin.host()).await;
+            let _permit = self.fetches.enter(&origin.host()).await;
             if !self.is_wanted(input) {
                 return Err(());
             }
@@ -199,7 +197,6 @@ impl Part {
     }
 }
 
-/// What a thread that panicked left is whole: each write is one.
 fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
     of.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -241,7 +238,7 @@ mod tests {
         RenderInput { digest, bundle: bundle.into(), how, ..RenderInput::default() }
     }
 
-    /// What becomes of inputs, by bundle and in their order.
+    /// The outcome of each input, in order.
     async fn words(
         inputs: Vec<RenderInput>,
         fetch: impl Fn(&RenderInput) -> Fetched + Send + Sync + 'static,
@@ -259,25 +256,25 @@ mod tests {
         inputs.iter().for_each(|input| bundles.entry(input.bundle.clone()).or_default().push(input.clone()));
         join_all(bundles.into_values().map(|inputs| bundle(Arc::clone(&part), inputs))).await;
         drop(part);
-        let mut said = BTreeMap::new();
-        while let Some(Came::Over(over)) = under_way.next_now() {
-            let word = match over.1 {
+        let mut outcomes = BTreeMap::new();
+        while let Some(Came::Over(finished)) = under_way.next_now() {
+            let label = match finished.1 {
                 Became::Rendered(..) => "rendered",
                 Became::Defective(_) => "defective",
-                Became::Passing(defects) if defects.is_empty() => "not begun",
-                Became::Passing(_) => "passing",
+                Became::Passing(defects) if defects.is_empty() => "not started",
+                Became::Passing(_) => "transient",
             };
-            said.insert(over.0.digest, word);
+            outcomes.insert(finished.0.digest, label);
         }
-        inputs.iter().map(|input| said.get(&input.digest).copied().unwrap_or("nothing")).collect()
+        inputs.iter().map(|input| outcomes.get(&input.digest).copied().unwrap_or("nothing")).collect()
     }
 
-    /// One chart that loops must not take a minute of a core for each of a thousand combinations.
+    /// A chart that loops must not cost a minute of CPU for each of a thousand inputs.
     #[tokio::test]
-    async fn what_passes_stops_the_bundle_and_no_other() {
+    async fn transient_failure_skips_only_its_own_bundle() {
         let defect = || Defect { file: "f".into(), line: 0, message: "too long".into(), bundle: None, note: false };
-        let begun = Arc::new(AtomicUsize::new(0));
-        let counted = Arc::clone(&begun);
+        let started = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&started);
         let render = move |input: &RenderInput| {
             counted.fetch_add(1, Ordering::Relaxed);
             Some(match &*input.bundle {
@@ -287,26 +284,26 @@ mod tests {
             })
         };
         let inputs = ["slow", "bad", "good"].iter().flat_map(|name| (0..3).map(|at| input(name, at, None))).collect();
-        let expected = ["passing", "not begun", "not begun", "defective", "defective", "defective"];
+        let expected = ["transient", "not started", "not started", "defective", "defective", "defective"];
         assert_eq!(words(inputs, |_| Ok(()), render).await, [&expected[..], &["rendered"; 3]].concat());
-        assert_eq!(begun.load(Ordering::Relaxed), 7);
+        assert_eq!(started.load(Ordering::Relaxed), 7);
     }
 
     #[tokio::test]
-    async fn a_chart_is_asked_for_once_in_a_round() {
-        let asked = Arc::new(AtomicUsize::new(0));
+    async fn fetches_each_chart_once_per_job() {
+        let fetch_count = Arc::new(AtomicUsize::new(0));
         let of = |inputs| {
-            let asked = Arc::clone(&asked);
+            let fetch_count = Arc::clone(&fetch_count);
             let fetch = move |_: &RenderInput| {
-                asked.fetch_add(1, Ordering::Relaxed);
+                fetch_count.fetch_add(1, Ordering::Relaxed);
                 Err("no answer".to_owned())
             };
             words(inputs, fetch, |_| None)
         };
         let same = (0..20).map(|at| input(&format!("b{at}"), 0, Some("web"))).collect();
-        assert_eq!(of(same).await, ["passing"; 20]);
-        assert_eq!(asked.load(Ordering::Relaxed), 1);
+        assert_eq!(of(same).await, ["transient"; 20]);
+        assert_eq!(fetch_count.load(Ordering::Relaxed), 1);
         of(vec![input("b", 0, Some("web")), input("b", 1, Some("db")), input("c", 0, Some("db"))]).await;
-        assert_eq!(asked.load(Ordering::Relaxed), 3);
+        assert_eq!(fetch_count.load(Ordering::Relaxed), 3);
     }
 }

@@ -1,5 +1,7 @@
-//! What the renderings of a source came to, and what of them is tried again. They go on beside the source: a head
-//! goes to the leader with what is there, and the rest follows.
+//! Collects one source's rendering results and decides what to render or retry.
+//!
+//! Renderings run in the background. A commit is submitted with the results available by a deadline, and the rest
+//! follow.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -27,35 +29,33 @@ use crate::leader::{Defects, Noted};
 
 const HANDOVER: Duration = Duration::from_secs(limits::RENDER_HANDOVER_SECS);
 
-/// The renderings of one source.
 pub(super) struct Renders {
     hub: Arc<Hub>,
     source: String,
     mirror: PathBuf,
-    /// What is wrong with them, by the digest of their inputs.
+    /// Permanent errors, by input digest.
     failed: BTreeMap<Digest, Vec<Defect>>,
-    /// What is tried again.
     waiting: Waiting,
-    /// What is worth knowing of them, by the digest of their inputs.
+    /// Notes by input digest, loaded from the log on first use.
     noted: Option<BTreeMap<Digest, Vec<Defect>>>,
     under_way: UnderWay<Became>,
     shares: Shares,
     latest: Latest,
-    /// What came and was not handed over.
+    /// Results that have not been returned to the caller yet.
     fresh: Renderings,
-    /// When the first of that came.
+    /// When the first of them arrived.
     since: Option<Instant>,
-    /// Why some of them cannot be told.
+    /// Set if results were lost, which fails the next call to `render`.
     trouble: Option<String>,
 }
 
-/// What the renderings of one source share, so that it takes little from others.
+/// Per-source limits, so that one source cannot starve the others.
 #[derive(Clone)]
 struct Shares {
     turns: Arc<Turns>,
-    /// Room for fetches of charts.
+    /// Limits chart downloads.
     fetches: Arc<Room>,
-    /// Room for parts, whose files lie in memory.
+    /// Limits the batches in memory.
     parts: Arc<Semaphore>,
 }
 
@@ -87,8 +87,8 @@ impl Renders {
         }
     }
 
-    /// Another head counts, which needs these. What is known of all others is forgotten; but of notes those on
-    /// the head before stay, since clusters may ask for the same renderings again in a moment.
+    /// Switches to a new commit that needs `current`, and drops everything else. The previous commit's notes are kept,
+    /// because the leader may request the same renderings again shortly.
     pub(super) fn only(&mut self, current: &BTreeSet<Digest>, before: Option<&[Noted]>) {
         let (hub, source) = (&self.hub, &self.source);
         let noted = self.noted.get_or_insert_with(|| noted_before(hub.state().fleet(), source, &hub.bodies));
@@ -99,34 +99,33 @@ impl Renders {
         self.failed.retain(|input, _| current.contains(input));
         self.waiting.retain(current);
         self.under_way.want(current.clone());
-        // What broke for another head does not matter, and what broke for this one is begun anew.
+        // A lost result either belongs to the old commit or is rendered again.
         self.trouble = None;
         self.fresh.done.retain(|input, _| current.contains(input));
         self.fresh.failed.retain(|input| current.contains(input));
     }
 
-    /// Clusters came that need these.
+    /// Marks additional inputs as wanted.
     pub(super) fn also(&mut self, inputs: &[RenderInput]) {
         self.under_way.want_also(inputs.iter().map(|input| input.digest));
     }
 
-    /// When there is something to render again; `None` where nothing waits.
+    /// When the next retry is due.
     pub(super) fn due(&self) -> Option<Instant> {
         self.waiting.next(|input| self.under_way.has(input))
     }
 
-    /// What is to be rendered again now.
     pub(super) fn due_now(&self) -> Vec<RenderInput> {
         self.waiting.due(Instant::now(), |input| self.under_way.has(input))
     }
 
-    /// Puts off what could not be begun again.
+    /// Postpones the due retries that could not be started.
     pub(super) fn put_off(&mut self) {
         self.waiting.put_off(Instant::now(), |input| self.under_way.has(input));
     }
 
-    /// Adds to `renderings` what is known of these inputs, renders what is not, and adds that, too, as far as it
-    /// is there in time. `before`: what the head before needed, and has at hand.
+    /// Adds the results for `inputs` to `renderings`: cached ones, and new ones that finish before the deadline.
+    /// `before` holds the previous commit's results.
     pub(super) async fn render(
         &mut self,
         inputs: Vec<RenderInput>,
@@ -140,7 +139,7 @@ impl Renders {
         }
         let missing = self.missing(inputs, before, renderings);
         if !missing.is_empty() {
-            // What was begun for another head was waited for already.
+            // Wait only for the new job: earlier jobs have had their deadline.
             let work = self.begin(missing, snapshot).await?;
             while self.under_way.goes_on(work) {
                 tokio::select! {
@@ -160,7 +159,7 @@ impl Renders {
         Ok(())
     }
 
-    /// Those that nothing is known of, and nobody is at.
+    /// Adds known results to `renderings` and returns the inputs that must be started.
     fn missing(
         &mut self,
         inputs: Vec<RenderInput>,
@@ -172,20 +171,20 @@ impl Renders {
         let (mut missing, mut seen) = (Vec::new(), BTreeSet::new());
         for mut input in inputs {
             let digest = &input.digest;
-            // Bundles may share one.
+            // Several bundles may share an input.
             let is_fresh = self.fresh.done.contains_key(digest) || self.fresh.failed.contains(digest);
             if is_fresh || !seen.insert(*digest) {
                 continue;
             }
-            let is_tried = self.under_way.has(digest);
-            let waits = self.waiting.is_early(digest, now) || is_tried && self.waiting.has(digest);
-            if self.failed.contains_key(digest) || waits {
+            let is_running = self.under_way.has(digest);
+            let is_retrying = self.waiting.is_early(digest, now) || is_running && self.waiting.has(digest);
+            if self.failed.contains_key(digest) || is_retrying {
                 renderings.failed.insert(input.digest);
             } else if let Some(rendering) = known(state.fleet(), &self.hub.bodies, &input, before(&input)) {
-                // Another source may have had it rendered.
+                // Another source may have rendered it.
                 self.waiting.settled(digest);
                 renderings.done.insert(input.digest, rendering);
-            } else if !is_tried {
+            } else if !is_running {
                 self.latest.set_previous(&mut input, state.fleet(), &self.hub.bodies);
                 missing.push(input);
             }
@@ -193,7 +192,7 @@ impl Renders {
         missing
     }
 
-    /// Begins to render these, whose files lie in the snapshot.
+    /// Starts a job and returns its id.
     async fn begin(&mut self, inputs: Vec<RenderInput>, snapshot: &Snapshot) -> Result<u64, String> {
         let files = inputs.iter().flat_map(|input| input.all_files().map(|file| file.path.clone())).collect();
         let sizes = sizes(&self.mirror, snapshot, &files).await?;
@@ -212,8 +211,7 @@ impl Renders {
         }))
     }
 
-    /// Waits until there is more to hand over than there was: all that is under way, or what came in a while.
-    /// Nothing is lost where it is not waited for to the end.
+    /// Resolves when all running renderings have finished, or some time after the first result. Cancel-safe.
     pub(super) async fn came(&mut self) {
         while self.trouble.is_none() && (self.since.is_none() || self.under_way.is_any()) {
             let due = self.since.map(|since| since + HANDOVER);
@@ -227,8 +225,8 @@ impl Renders {
     fn take(&mut self, came: Came<Became>) {
         let now = Instant::now();
         let (input, became) = match came {
-            Came::Over(over) => *over,
-            Came::Skipped => return self.trouble = Some("a rendering that was given up is wanted again".into()),
+            Came::Over(finished) => *finished,
+            Came::Skipped => return self.trouble = Some("a cancelled rendering is needed again".into()),
             Came::Lost => return self.trouble = Some(super::panicked("rendering")),
         };
         self.since.get_or_insert(now);
@@ -252,7 +250,6 @@ impl Renders {
         self.fresh.failed.insert(digest);
     }
 
-    /// What is wrong with the renderings of these bundles.
     pub(super) fn defects(&self, inputs: &[(Digest, String)]) -> Vec<Defect> {
         let of = |(input, bundle): &(Digest, String)| {
             let failed = self.failed.get(input).map_or(&[][..], |defects| defects);
@@ -262,12 +259,11 @@ impl Renders {
         inputs.iter().flat_map(of).collect()
     }
 
-    /// Whether this one is neither known nor waits to be tried again.
+    /// Whether the input is being rendered for the first time, as opposed to retried.
     pub(super) fn is_under_way(&self, input: &Digest) -> bool {
         self.under_way.has(input) && !self.waiting.has(input)
     }
 
-    /// What is worth knowing of these renderings of these bundles.
     pub(super) fn notes(&self, inputs: &[(Digest, String)]) -> Vec<Noted> {
         let noted = |(rendering, bundle): &(Digest, String)| {
             let notes = self.noted.as_ref().and_then(|noted| noted.get(rendering)).into_iter().flatten();
@@ -278,7 +274,7 @@ impl Renders {
     }
 }
 
-/// Renders part by part, each as soon as there is room for its files in memory.
+/// Renders the batches in order, each as soon as its files fit in memory.
 async fn work(hub: Arc<Hub>, mirror: PathBuf, parts: Vec<(Batch, Snapshot)>, shares: Shares, teller: Teller<Became>) {
     let (round, teller) = (Arc::new(Round::default()), Arc::new(teller));
     for (Batch { inputs, paths, bytes, .. }, mut files) in parts {
@@ -289,9 +285,9 @@ async fn work(hub: Arc<Hub>, mirror: PathBuf, parts: Vec<(Batch, Snapshot)>, sha
         if inputs.is_empty() {
             continue;
         }
-        // Other sources have files in memory, too. What there is room for is more than one part.
+        // This budget is shared by all sources, and is larger than one batch.
         let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX);
-        let room = Arc::clone(&hub.rendering).acquire_many_owned(kib.min(limits::RENDER_BATCHES_KIB_MAX)).await.ok();
+        let memory = Arc::clone(&hub.rendering).acquire_many_owned(kib.min(limits::RENDER_BATCHES_KIB_MAX)).await.ok();
         if let Err(error) = hub_git::fill(&mirror, &mut files, &paths).await {
             let reason = error.to_string();
             for input in inputs {
@@ -302,7 +298,7 @@ async fn work(hub: Arc<Hub>, mirror: PathBuf, parts: Vec<(Batch, Snapshot)>, sha
         }
         let (round, turns, fetches) = (Arc::clone(&round), Arc::clone(&shares.turns), Arc::clone(&shares.fetches));
         let means = Means::of(Arc::clone(&hub), files, teller.wanted.clone());
-        let part = Arc::new(Part { round, means, turns, fetches, teller: Arc::clone(&teller), _room: [own, room] });
+        let part = Arc::new(Part { round, means, turns, fetches, teller: Arc::clone(&teller), _room: [own, memory] });
         let mut bundles: BTreeMap<String, Vec<RenderInput>> = BTreeMap::new();
         for input in inputs {
             bundles.entry(input.bundle.clone()).or_default().push(input);
@@ -313,13 +309,13 @@ async fn work(hub: Arc<Hub>, mirror: PathBuf, parts: Vec<(Batch, Snapshot)>, sha
     }
 }
 
-/// The part of a snapshot that these paths are, without content.
+/// The subset of `snapshot` at `paths`.
 fn part_of(snapshot: &Snapshot, paths: &BTreeSet<String>) -> Snapshot {
     let files = paths.iter().filter_map(|path| Some((path.clone(), snapshot.files.get(path)?.clone())));
     Snapshot { commit: snapshot.commit.clone(), files: files.collect(), ..Snapshot::default() }
 }
 
-/// The sizes of the files among these that are small enough to be read.
+/// The sizes of those `paths` that are within the file size limit.
 pub(super) async fn sizes(
     mirror: &std::path::Path,
     snapshot: &Snapshot,
@@ -329,7 +325,7 @@ pub(super) async fn sizes(
     Ok(sizes.into_iter().filter(|(_, size)| *size <= limits::FILE_BYTES_MAX as u64).collect())
 }
 
-/// What was rendered from these inputs before, if its bodies are here.
+/// An earlier rendering of this input, if its bodies are on this replica.
 fn known(fleet: &Fleet, bodies: &Bodies, input: &RenderInput, before: Option<Rendering>) -> Option<Rendering> {
     let variant = *fleet.renderings.get(&input.digest)?;
     if let Some(before) = before.filter(|before| before.variant == variant) {
@@ -338,14 +334,14 @@ fn known(fleet: &Fleet, bodies: &Bodies, input: &RenderInput, before: Option<Ren
     Some(Rendering { variant, meta: bodies.meta(&variant)? })
 }
 
-/// What was noted on the renderings of the head before, by the digest of their inputs.
+/// The stored notes of the source's current commit, by input digest.
 fn noted_before(fleet: &Fleet, source: &str, bodies: &Bodies) -> BTreeMap<Digest, Vec<Defect>> {
     let head = fleet.sources.get(source).and_then(|source| source.head.as_ref());
     let stored = head.and_then(|head| serde_json::from_slice::<Defects>(&bodies.get(&head.defects)?).ok());
     let mut noted: BTreeMap<Digest, Vec<Defect>> = BTreeMap::new();
     for Noted { note, rendering } in stored.unwrap_or_default().notes {
         let notes = noted.entry(rendering).or_default();
-        // Bundles that share a rendering each have its notes.
+        // A shared rendering's notes are stored once per bundle.
         let note = Defect { bundle: None, ..note };
         if !notes.contains(&note) {
             notes.push(note);

@@ -1,5 +1,4 @@
-//! Who may fetch now. A server that hangs holds each fetch up to its deadline, and must not hold up the
-//! sources of others: each host has but a part of the room.
+//! Limits concurrent fetches, in total and per host, so that one hanging server cannot block fetches from others.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -7,14 +6,13 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use proto_model::limits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Room for fetches under way.
 pub struct Room {
     all: Arc<Semaphore>,
-    /// Those of hosts that somebody fetches from, or waits for.
+    /// Semaphores of the hosts that have a running or waiting fetch.
     hosts: Mutex<BTreeMap<String, Weak<Semaphore>>>,
 }
 
-/// Room for one fetch, until it is dropped.
+/// Permission for one fetch, released on drop.
 pub struct Place {
     _all: OwnedSemaphorePermit,
     _host: OwnedSemaphorePermit,
@@ -27,8 +25,8 @@ impl Default for Room {
 }
 
 impl Room {
-    /// Waits until there is room for a fetch from `host`: first among those of the same host, in the
-    /// order in which they came. `None` never happens while the room is there.
+    /// Waits for a per-host permit, in FIFO order, and then for a global one. The semaphores are never closed, so this
+    /// never returns `None`.
     pub async fn enter(&self, host: &str) -> Option<Place> {
         let own = self.of(host);
         let host = own.acquire_owned().await.ok()?;
@@ -42,9 +40,9 @@ impl Room {
             return known;
         }
         hosts.retain(|_, known| known.strong_count() > 0);
-        let made = Arc::new(Semaphore::new(limits::FETCHES_PER_HOST_MAX));
-        hosts.insert(host.to_owned(), Arc::downgrade(&made));
-        made
+        let semaphore = Arc::new(Semaphore::new(limits::FETCHES_PER_HOST_MAX));
+        hosts.insert(host.to_owned(), Arc::downgrade(&semaphore));
+        semaphore
     }
 }
 
@@ -56,27 +54,27 @@ mod tests {
 
     use super::*;
 
-    /// The place, where there is one at once.
-    fn enters(room: &Room, host: &str) -> Option<Place> {
-        match pin!(room.enter(host)).poll(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(place) => place,
+    /// A permit, if one is available immediately.
+    fn enters(limiter: &Room, host: &str) -> Option<Place> {
+        match pin!(limiter.enter(host)).poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(permit) => permit,
             Poll::Pending => None,
         }
     }
 
     #[test]
-    fn a_host_that_hangs_leaves_room_for_others() {
-        let room = Room::default();
-        let mut hanging: Vec<Place> = (0..60).filter_map(|_| enters(&room, "hangs")).collect();
+    fn hanging_host_does_not_block_others() {
+        let limiter = Room::default();
+        let mut hanging: Vec<Place> = (0..60).filter_map(|_| enters(&limiter, "hangs")).collect();
         assert_eq!(hanging.len(), limits::FETCHES_PER_HOST_MAX);
-        let others: Vec<Place> = (0..60).filter_map(|n| enters(&room, &format!("{n}"))).collect();
+        let others: Vec<Place> = (0..60).filter_map(|n| enters(&limiter, &format!("{n}"))).collect();
         assert_eq!(hanging.len() + others.len(), limits::FETCHES_MAX);
-        // Each one that ends makes room for one, of the same host first of all.
+        // A finished fetch frees one permit for its host.
         drop(hanging.pop());
-        let next = enters(&room, "hangs");
-        assert!(next.is_some() && enters(&room, "hangs").is_none());
+        let next = enters(&limiter, "hangs");
+        assert!(next.is_some() && enters(&limiter, "hangs").is_none());
         drop((next, others, hanging));
-        assert!(enters(&room, "hangs").is_some());
-        assert_eq!(room.hosts.lock().unwrap().len(), 1, "hosts that nobody asks are forgotten");
+        assert!(enters(&limiter, "hangs").is_some());
+        assert_eq!(limiter.hosts.lock().unwrap().len(), 1, "idle hosts are dropped");
     }
 }

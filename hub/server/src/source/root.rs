@@ -1,5 +1,5 @@
-//! Sources are read by the replica that leads, and by no other. What the root source is, the arguments say, else the
-//! log knows it from before.
+//! Runs the source tasks while this replica is the leader, and configures the root source from the arguments or the
+//! log.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,57 +20,57 @@ use crate::args::Run;
 use crate::dir::Dir;
 use crate::hub::{Hub, stopping};
 
-/// Reads the sources whenever this replica leads, until the hub stops.
+/// Starts the source tasks for each term as leader, until the hub stops.
 pub async fn lead(hub: Arc<Hub>, dir: Dir, args: Run, fetcher: Fetcher) {
-    let (mut leading, mut stop) = (hub.leader.leading(), hub.stop.clone());
+    let (mut terms, mut stop) = (hub.leader.leading(), hub.stop.clone());
     let places = Places { mirrors: dir.sources(), credentials: args.credentials_dir.clone() };
     loop {
         tokio::select! {
             () = stopping(&mut stop) => return,
-            () = until(&mut leading, Option::is_some) => {}
+            () = until(&mut terms, Option::is_some) => {}
         }
-        let begun = *leading.borrow();
+        let term = *terms.borrow();
         let mut tasks = JoinSet::new();
         tasks.spawn(follow_root(Arc::clone(&hub), dir.clone(), args.clone(), fetcher.clone()));
         tasks.spawn(manage(Arc::clone(&hub), places.clone(), fetcher.clone()));
         tokio::select! {
             () = stopping(&mut stop) => return,
-            () = until(&mut leading, |now| *now != begun) => {}
-            // They end with the hub alone.
+            () = until(&mut terms, |now| *now != term) => {}
+            // The tasks return only when the hub stops.
             _ = tasks.join_next() => return,
         }
-        // What they were about to hand in is of no more use.
+        // Anything they were about to submit belongs to the term that ended.
         tasks.shutdown().await;
         hub.pokes.clear();
     }
 }
 
-async fn until(leading: &mut watch::Receiver<Option<u64>>, is_so: impl FnMut(&Option<u64>) -> bool) {
-    // A leader that is gone ends with the hub.
-    if leading.wait_for(is_so).await.is_err() {
+async fn until(terms: &mut watch::Receiver<Option<u64>>, condition: impl FnMut(&Option<u64>) -> bool) {
+    // If the leader loop is gone, the hub is stopping.
+    if terms.wait_for(condition).await.is_err() {
         std::future::pending().await
     }
 }
 
 async fn follow_root(hub: Arc<Hub>, dir: Dir, args: Run, fetcher: Fetcher) {
-    let again = Duration::from_secs(limits::PLAN_AGAIN_SECS);
+    let retry_interval = Duration::from_secs(limits::PLAN_AGAIN_SECS);
     loop {
         match record(&hub, &dir, &args).await {
             Ok(Some(spec)) => return follow(hub, spec, fetcher).await,
             Ok(None) => {
-                warn!("no source: start with --source URL|PATH to read one");
+                warn!("no root source is configured; start with --source URL|PATH");
                 std::future::pending::<()>().await;
             }
             Err(reason) => {
-                error!("the root source cannot be followed: {reason:#}");
+                error!("cannot follow the root source: {reason:#}");
                 hub.node.source(ROOT, |state| state.error = Some(format!("{reason:#}")));
-                tokio::time::sleep(again).await;
+                tokio::time::sleep(retry_interval).await;
             }
         }
     }
 }
 
-/// Writes into the log what the root source is, and gives it.
+/// Records the root source in the log and returns its configuration.
 async fn record(hub: &Arc<Hub>, dir: &Dir, args: &Run) -> anyhow::Result<Option<Spec>> {
     let Some(spec) = spec(hub.state().fleet(), dir, args)? else { return Ok(None) };
     let command = Command::Source {
@@ -111,10 +111,7 @@ fn spec(fleet: &Fleet, dir: &Dir, args: &Run) -> anyhow::Result<Option<Spec>> {
     }))
 }
 
-/// Whether the arguments name a source that may be followed: better told at the start than later.
-///
-/// # Errors
-/// Why not.
+/// Validates the root source at startup, so that an error is not delayed until this replica becomes the leader.
 pub fn check_root(fleet: &Fleet, args: &Run) -> anyhow::Result<()> {
     match &args.source {
         Some(url) => check(fleet, &absolute(url)?, args),
@@ -122,19 +119,19 @@ pub fn check_root(fleet: &Fleet, args: &Run) -> anyhow::Result<()> {
     }
 }
 
-/// What must not be followed, though it could be.
+/// Rejects a disallowed URL, and signature verification that would be dropped by accident.
 fn check(fleet: &Fleet, url: &str, args: &Run) -> anyhow::Result<()> {
-    check_url(url).map_err(|why| anyhow::anyhow!("--source: {why}"))?;
+    check_url(url).map_err(|reason| anyhow::anyhow!("--source: {reason}"))?;
     let was_verified = fleet.sources.get(ROOT).is_some_and(|known| known.verified);
     anyhow::ensure!(
         args.verify_with.is_some() || args.unverified || !was_verified,
-        "heads had to be signed at the last start: give --verify-with again, or --unverified to follow the repository \
-         without signatures from now on"
+        "the previous start required signed commits; pass --verify-with again, or --unverified to stop \
+             verifying signatures"
     );
     Ok(())
 }
 
-/// A path as it will mean the same wherever the hub is started next.
+/// Makes a local path absolute, so that it does not depend on the working directory of a later start.
 fn absolute(url: &str) -> anyhow::Result<String> {
     if url.contains("://") || url.split('/').next().is_some_and(|first| first.contains(':')) {
         return Ok(url.to_owned());

@@ -1,5 +1,7 @@
-//! Whose turn it is to render. There are as many turns as cores; who takes long makes room for others, as far as
-//! memory allows.
+//! Schedules renderings on one slot per core.
+//!
+//! A slow rendering moves to a separate, memory-bounded pool and frees its slot. **Invariant:** a slow rendering delays
+//! only its own bundle.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,19 +13,17 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::sleep;
 
-/// The turns of one source.
+/// The render slots of one source.
 pub(super) struct Turns {
     quick: Arc<Semaphore>,
     slow: Arc<Semaphore>,
-    /// How many of each bundle take long now: nothing more of it is begun, since that would take as long.
+    /// The number of slow renderings per bundle. Such a bundle starts no more, because they would be slow too.
     late: Arc<watch::Sender<BTreeMap<String, usize>>>,
-    /// What is long.
     patience: Duration,
 }
 
-/// One turn, until it is over.
 pub(super) struct Turn {
-    /// `None` never happens while the turns are there.
+    /// Never `None`: the semaphore is not closed.
     quick: Option<OwnedSemaphorePermit>,
     slow: Arc<Semaphore>,
     late: Arc<watch::Sender<BTreeMap<String, usize>>>,
@@ -31,7 +31,7 @@ pub(super) struct Turn {
     patience: Duration,
 }
 
-/// That one of a bundle takes long, until it is dropped.
+/// Counts one slow rendering of a bundle until dropped.
 struct Late<'a>(&'a watch::Sender<BTreeMap<String, usize>>, &'a str);
 
 impl<'a> Late<'a> {
@@ -66,11 +66,11 @@ impl Turns {
         Self { quick, slow, late: Arc::default(), patience }
     }
 
-    /// Waits for a turn of a bundle, in the order in which it was asked for, and first until nothing of it takes long.
+    /// Waits until the bundle has no slow rendering, and then for a slot, in FIFO order.
     pub(super) async fn begin(&self, bundle: &str) -> Turn {
         let mut late = self.late.subscribe();
         loop {
-            // It cannot be closed while the turns are there.
+            // The channel stays open as long as `self` exists.
             drop(late.wait_for(|late| !late.contains_key(bundle)).await);
             let quick = Arc::clone(&self.quick).acquire_owned().await.ok();
             if !late.borrow_and_update().contains_key(bundle) {
@@ -82,8 +82,7 @@ impl Turns {
 }
 
 impl Turn {
-    /// Waits for the work that the turn is for. After a while it makes room for the next one, once there is a place
-    /// among those that take long.
+    /// Waits for `work`. If it is slow, frees the slot as soon as the slow pool has capacity.
     pub(super) async fn over<T>(self, mut work: JoinHandle<T>) -> Result<T, JoinError> {
         let Self { quick, slow, late, bundle, patience } = self;
         tokio::select! {
@@ -110,14 +109,14 @@ mod tests {
 
     use super::*;
 
-    /// Work that never ends, in a turn of its own.
+    /// Starts work that never finishes.
     async fn stuck(turns: &Turns, bundle: &str) -> JoinHandle<Result<(), JoinError>> {
         let turn = turns.begin(bundle).await;
         tokio::spawn(turn.over(tokio::spawn(pending())))
     }
 
     #[tokio::test]
-    async fn there_are_so_many_turns_and_they_come_back() {
+    async fn slots_are_limited_and_released() {
         let turns = Turns::new(2, 1, Duration::MAX);
         let first = stuck(&turns, "a").await;
         let second = turns.begin("a").await;
@@ -130,21 +129,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_takes_long_makes_room_as_far_as_there_is_any() {
+    async fn slow_work_frees_its_slot_while_slow_pool_has_capacity() {
         let turns = Turns::new(2, 1, Duration::ZERO);
         let all = [stuck(&turns, "a").await, stuck(&turns, "b").await, stuck(&turns, "c").await];
-        // One of them made room; the others have no place to go.
+        // One moved to the slow pool, which is now full; the other two keep their slots.
         assert!(turns.begin("d").now_or_never().is_none());
         all.iter().for_each(JoinHandle::abort);
         turns.begin("d").await;
     }
 
     #[tokio::test]
-    async fn nothing_more_is_begun_of_a_bundle_that_takes_long() {
+    async fn bundle_with_slow_work_starts_nothing_new() {
         let turns = Turns::new(2, 4, Duration::ZERO);
         let first = stuck(&turns, "a").await;
-        let is_late = |late: &BTreeMap<String, usize>| late.contains_key("a");
-        turns.late.subscribe().wait_for(is_late).await.unwrap();
+        let is_slow = |late: &BTreeMap<String, usize>| late.contains_key("a");
+        turns.late.subscribe().wait_for(is_slow).await.unwrap();
         assert!(turns.begin("a").now_or_never().is_none());
         turns.begin("b").await;
         first.abort();

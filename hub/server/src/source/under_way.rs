@@ -1,5 +1,6 @@
-//! Renderings under way. They go on beside whoever asked for them, so that one that takes a minute holds up its
-//! own bundle and no other.
+//! Tracks background rendering jobs and collects their results.
+//!
+//! **Invariant:** a rendering is cancelled once no commit needs it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -13,54 +14,49 @@ use proto_model::Digest;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// What somebody is rendering, by the digests of the inputs. `T` is what becomes of one.
+/// The running jobs. `T` is the result of one rendering.
 pub(super) struct UnderWay<T> {
     words: SelectAll<Words<T>>,
-    /// What each piece of work did not tell of yet.
+    /// By job, the inputs that have no result yet.
     works: BTreeMap<u64, BTreeSet<Digest>>,
     wanted: Wanted,
     next: u64,
 }
 
-/// What one piece of work tells.
 type Words<T> = Pin<Box<dyn Stream<Item = Word<T>> + Send + Sync>>;
 
 enum Word<T> {
     Over(u64, Box<(RenderInput, T)>),
-    /// It was not begun, or given up, since it was not wanted then.
+    /// The input was cancelled, before or during its rendering.
     Skipped(u64, Digest),
-    /// Nothing more comes of it.
+    /// The job will send nothing more.
     End(u64),
 }
 
-/// What came of the work.
 #[derive(Debug, PartialEq)]
 pub(super) enum Came<T> {
-    /// One rendering is over.
     Over(Box<(RenderInput, T)>),
-    /// One was given up while nobody wanted it, and is wanted again.
+    /// An input was cancelled, but is now wanted again.
     Skipped,
-    /// Some are wanted, and will never be: the work on them broke.
+    /// A job ended without a result for a wanted input.
     Lost,
 }
 
-/// What is wanted still; the rest need not be begun.
+/// The inputs that are still needed. Jobs cancel all others.
 #[derive(Clone, Default)]
 pub(super) struct Wanted(Arc<Mutex<BTreeSet<Digest>>>);
 
 impl Wanted {
-    /// Whether this one is.
     pub(super) fn has(&self, input: &Digest) -> bool {
         self.lock().contains(input)
     }
 
-    /// What a thread that panicked left is whole: each write is one.
     fn lock(&self) -> MutexGuard<'_, BTreeSet<Digest>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Tells what came of a piece of work.
+/// A job's sender for results.
 pub(super) struct Teller<T> {
     work: u64,
     sender: mpsc::Sender<Word<T>>,
@@ -68,18 +64,16 @@ pub(super) struct Teller<T> {
 }
 
 impl<T> Teller<T> {
-    /// One rendering is over.
     pub(super) fn tell(&self, input: RenderInput, became: T) {
         self.say(Word::Over(self.work, Box::new((input, became))));
     }
 
-    /// One was not wanted when it was its turn, or not to the end.
     pub(super) fn skip(&self, input: Digest) {
         self.say(Word::Skipped(self.work, input));
     }
 
     fn say(&self, word: Word<T>) {
-        // There is room for each input once; where nobody listens any more, nobody wants it.
+        // The channel has capacity for every input. If it is closed, the result is not needed.
         drop(self.sender.try_send(word));
     }
 }
@@ -97,17 +91,16 @@ impl<T> Drop for UnderWay<T> {
 }
 
 impl<T: Send + 'static> UnderWay<T> {
-    /// From now on these alone are wanted.
+    /// Replaces the set of wanted inputs.
     pub(super) fn want(&mut self, inputs: BTreeSet<Digest>) {
         *self.wanted.lock() = inputs;
     }
 
-    /// These are wanted, too.
     pub(super) fn want_also(&mut self, inputs: impl IntoIterator<Item = Digest>) {
         self.wanted.lock().extend(inputs);
     }
 
-    /// Begins a piece of work, which ends with its teller; gives its number.
+    /// Starts a job, which ends when its reporter is dropped. Returns the job's id.
     pub(super) fn begin(&mut self, inputs: impl Iterator<Item = Digest>, work: impl FnOnce(Teller<T>)) -> u64 {
         let (id, inputs): (u64, BTreeSet<Digest>) = (self.next, inputs.collect());
         self.next += 1;
@@ -118,24 +111,23 @@ impl<T: Send + 'static> UnderWay<T> {
         id
     }
 
-    /// Whether a piece of work has still to tell of anything.
+    /// Whether a job still has inputs without a result.
     pub(super) fn goes_on(&self, work: u64) -> bool {
-        self.works.get(&work).is_some_and(|left| !left.is_empty())
+        self.works.get(&work).is_some_and(|remaining| !remaining.is_empty())
     }
 
-    /// Whether somebody is at this one.
+    /// Whether any job is working on this input.
     pub(super) fn has(&self, input: &Digest) -> bool {
         self.works.values().any(|inputs| inputs.contains(input))
     }
 
-    /// Whether anything that is wanted is under way.
+    /// Whether any wanted input has no result yet.
     pub(super) fn is_any(&self) -> bool {
         let wanted = self.wanted.lock();
         self.works.values().flatten().any(|input| wanted.contains(input))
     }
 
-    /// The next that is over and wanted; waits for ever where nothing is under way. Nothing is lost where it is
-    /// not waited for to the end.
+    /// The next event for a wanted input; pending forever if no job is running. Cancel-safe.
     pub(super) async fn next(&mut self) -> Came<T> {
         loop {
             let Some(word) = self.words.next().await else { pending().await };
@@ -145,14 +137,13 @@ impl<T: Send + 'static> UnderWay<T> {
         }
     }
 
-    /// The same, where it is there already.
     pub(super) fn next_now(&mut self) -> Option<Came<T>> {
         self.next().now_or_never()
     }
 
     fn ended(&mut self, work: u64, input: &Digest) {
-        if let Some(left) = self.works.get_mut(&work) {
-            left.remove(input);
+        if let Some(remaining) = self.works.get_mut(&work) {
+            remaining.remove(input);
         }
     }
 
@@ -167,8 +158,8 @@ impl<T: Send + 'static> UnderWay<T> {
                 self.wanted.has(&input).then_some(Came::Skipped)
             }
             Word::End(work) => {
-                let left = self.works.remove(&work).unwrap_or_default();
-                left.iter().any(|input| self.wanted.has(input)).then_some(Came::Lost)
+                let remaining = self.works.remove(&work).unwrap_or_default();
+                remaining.iter().any(|input| self.wanted.has(input)).then_some(Came::Lost)
             }
         }
     }
@@ -187,7 +178,7 @@ mod tests {
         names.split(' ').map(|name| input(name).digest)
     }
 
-    /// Work on some inputs that is told of by hand.
+    /// Starts a job whose results the test sends.
     fn begun(under_way: &mut UnderWay<u8>, names: &str) -> Teller<u8> {
         let mut teller = None;
         let work = under_way.begin(digests(names), |given| teller = Some(given));
@@ -200,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_takes_long_keeps_nothing_else_waiting() {
+    fn slow_input_does_not_delay_others() {
         let mut under_way = UnderWay::default();
         under_way.want(digests("slow quick other").collect());
         assert!(under_way.next_now().is_none() && !under_way.is_any());
@@ -223,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_wants_any_more_is_not_begun_and_not_told() {
+    fn unwanted_inputs_are_cancelled_and_not_reported() {
         let mut under_way = UnderWay::default();
         under_way.want(digests("old kept").collect());
         let teller = begun(&mut under_way, "old kept");
@@ -235,17 +226,17 @@ mod tests {
         teller.tell(input("kept"), 2);
         assert_eq!(under_way.next_now(), over("kept", 2));
         assert!(!under_way.is_any() && !under_way.has(&input("old").digest));
-        // The same, where it is wanted again before that is heard.
+        // A skipped input that is wanted by the time the message is read yields `Skipped`.
         under_way.want(digests("again").collect());
         begun(&mut under_way, "again").skip(input("again").digest);
         assert_eq!(under_way.next_now(), Some(Came::Skipped));
         let wanted = teller.wanted.clone();
         drop(under_way);
-        assert!(!wanted.has(&input("kept").digest), "who is gone wants nothing");
+        assert!(!wanted.has(&input("kept").digest), "dropping the tracker cancels everything");
     }
 
     #[test]
-    fn work_that_breaks_leaves_nothing_under_way_for_ever() {
+    fn failed_job_reports_lost_inputs() {
         let mut under_way = UnderWay::default();
         under_way.want(digests("a b").collect());
         let teller = begun(&mut under_way, "a b c");

@@ -1,5 +1,7 @@
-//! Renderings that failed for a reason that may pass: they are tried again, ever less often, and until
-//! then their defect is shown. Instants come in as values.
+//! Schedules retries, with exponential backoff, for renderings that failed with a transient error.
+//!
+//! **Invariant:** a failure caused by the machine is always retried and never becomes a permanent defect. Its error is
+//! shown until the retry succeeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -8,7 +10,7 @@ use hub_core::desired::RenderInput;
 use hub_core::source::catalog::Defect;
 use proto_model::{Digest, limits};
 
-/// What is to be tried again, by the digest of its input.
+/// Pending retries, by input digest.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     all: BTreeMap<Digest, Wait>,
@@ -17,61 +19,57 @@ pub(super) struct Waiting {
 #[derive(Debug)]
 struct Wait {
     input: RenderInput,
-    /// None where it was not begun, since another one of its bundle had failed.
+    /// Empty if the input was skipped because another input of its bundle failed.
     defects: Vec<Defect>,
     tries: u32,
     due: Instant,
 }
 
 impl Waiting {
-    /// Forgets what is no input any more.
     pub(super) fn retain(&mut self, current: &BTreeSet<Digest>) {
         self.all.retain(|input, _| current.contains(input));
     }
 
-    /// It was rendered, or is wrong for good.
+    /// Removes an input that succeeded or failed permanently.
     pub(super) fn settled(&mut self, input: &Digest) {
         self.all.remove(input);
     }
 
-    /// It failed, or was not begun for what failed of its bundle.
     pub(super) fn failed(&mut self, input: RenderInput, defects: Vec<Defect>, now: Instant) {
-        let tries = self.all.get(&input.digest).map_or(0, |wait| wait.tries);
+        let tries = self.all.get(&input.digest).map_or(0, |retry| retry.tries);
         let due = now + pause(tries);
         self.all.insert(input.digest, Wait { input, defects, tries: tries.saturating_add(1), due });
     }
 
-    /// Whether it waits to be tried again.
     pub(super) fn has(&self, input: &Digest) -> bool {
         self.all.contains_key(input)
     }
 
-    /// Whether it is not its turn yet.
+    /// Whether the input's backoff has not elapsed yet.
     pub(super) fn is_early(&self, input: &Digest, now: Instant) -> bool {
-        self.all.get(input).is_some_and(|wait| wait.due > now)
+        self.all.get(input).is_some_and(|retry| retry.due > now)
     }
 
-    /// What is to be tried now, beside what is being tried.
-    pub(super) fn due(&self, now: Instant, is_tried: impl Fn(&Digest) -> bool) -> Vec<RenderInput> {
-        let due = self.all.values().filter(|wait| wait.due <= now && !is_tried(&wait.input.digest));
-        due.map(|wait| wait.input.clone()).collect()
+    /// The inputs that are due and not running.
+    pub(super) fn due(&self, now: Instant, is_running: impl Fn(&Digest) -> bool) -> Vec<RenderInput> {
+        let due = self.all.values().filter(|retry| retry.due <= now && !is_running(&retry.input.digest));
+        due.map(|retry| retry.input.clone()).collect()
     }
 
-    /// Puts off what is due and is not being tried, so that nothing is tried without a pause.
-    pub(super) fn put_off(&mut self, now: Instant, is_tried: impl Fn(&Digest) -> bool) {
-        for wait in self.all.values_mut().filter(|wait| wait.due <= now && !is_tried(&wait.input.digest)) {
-            (wait.due, wait.tries) = (now + pause(wait.tries), wait.tries.saturating_add(1));
+    /// Backs off inputs that are due but not running, so that a failure to start them does not cause a busy loop.
+    pub(super) fn put_off(&mut self, now: Instant, is_running: impl Fn(&Digest) -> bool) {
+        for retry in self.all.values_mut().filter(|retry| retry.due <= now && !is_running(&retry.input.digest)) {
+            (retry.due, retry.tries) = (now + pause(retry.tries), retry.tries.saturating_add(1));
         }
     }
 
-    /// When there is something to try, beside what is being tried.
-    pub(super) fn next(&self, is_tried: impl Fn(&Digest) -> bool) -> Option<Instant> {
-        self.all.values().filter(|wait| !is_tried(&wait.input.digest)).map(|wait| wait.due).min()
+    /// When the next input that is not running is due.
+    pub(super) fn next(&self, is_running: impl Fn(&Digest) -> bool) -> Option<Instant> {
+        self.all.values().filter(|retry| !is_running(&retry.input.digest)).map(|retry| retry.due).min()
     }
 
-    /// What is wrong with one meanwhile.
     pub(super) fn defects(&self, input: &Digest) -> &[Defect] {
-        self.all.get(input).map_or(&[], |wait| &wait.defects)
+        self.all.get(input).map_or(&[], |retry| &retry.defects)
     }
 }
 
@@ -97,55 +95,55 @@ mod tests {
     }
 
     #[test]
-    fn what_failed_is_tried_ever_less_often_and_says_why_meanwhile() {
-        let (mut waiting, start) = (Waiting::default(), Instant::now());
+    fn backs_off_exponentially_and_keeps_latest_error() {
+        let (mut retries, start) = (Waiting::default(), Instant::now());
         let a = input("a");
         let secs = |secs: u64| start + Duration::from_secs(secs);
-        assert_eq!(waiting.next(nobody), None);
-        waiting.failed(a.clone(), vec![defect("no room")], start);
-        assert!(waiting.is_early(&a.digest, start) && waiting.due(start, nobody).is_empty());
+        assert_eq!(retries.next(nobody), None);
+        retries.failed(a.clone(), vec![defect("no room")], start);
+        assert!(retries.is_early(&a.digest, start) && retries.due(start, nobody).is_empty());
         let first = limits::RENDER_RETRY_SECS_MIN;
-        assert_eq!(waiting.next(nobody), Some(secs(first)));
-        assert_eq!(waiting.due(secs(first), nobody), std::slice::from_ref(&a));
-        assert!(!waiting.is_early(&a.digest, secs(first)));
-        waiting.failed(a.clone(), vec![defect("no time")], secs(first));
-        assert_eq!(waiting.next(nobody), Some(secs(first + 2 * first)));
-        assert_eq!(waiting.defects(&a.digest), [defect("no time")]);
+        assert_eq!(retries.next(nobody), Some(secs(first)));
+        assert_eq!(retries.due(secs(first), nobody), std::slice::from_ref(&a));
+        assert!(!retries.is_early(&a.digest, secs(first)));
+        retries.failed(a.clone(), vec![defect("no time")], secs(first));
+        assert_eq!(retries.next(nobody), Some(secs(first + 2 * first)));
+        assert_eq!(retries.defects(&a.digest), [defect("no time")]);
         for _ in 0..100 {
-            waiting.failed(a.clone(), Vec::new(), start);
+            retries.failed(a.clone(), Vec::new(), start);
         }
-        assert_eq!(waiting.next(nobody), Some(secs(limits::RENDER_RETRY_SECS_MAX)));
-        waiting.settled(&a.digest);
-        assert_eq!((waiting.next(nobody), waiting.defects(&a.digest)), (None, &[][..]));
+        assert_eq!(retries.next(nobody), Some(secs(limits::RENDER_RETRY_SECS_MAX)));
+        retries.settled(&a.digest);
+        assert_eq!((retries.next(nobody), retries.defects(&a.digest)), (None, &[][..]));
     }
 
     #[test]
-    fn what_could_not_even_be_tried_is_put_off() {
-        let (mut waiting, start) = (Waiting::default(), Instant::now());
-        waiting.failed(input("a"), vec![defect("no room")], start);
-        let due = waiting.next(nobody).unwrap_or(start);
-        waiting.put_off(due, nobody);
-        assert_eq!(waiting.next(nobody), Some(due + Duration::from_secs(2 * limits::RENDER_RETRY_SECS_MIN)));
-        assert_eq!(waiting.defects(&input("a").digest).len(), 1);
+    fn postpones_retry_that_could_not_start() {
+        let (mut retries, start) = (Waiting::default(), Instant::now());
+        retries.failed(input("a"), vec![defect("no room")], start);
+        let due = retries.next(nobody).unwrap_or(start);
+        retries.put_off(due, nobody);
+        assert_eq!(retries.next(nobody), Some(due + Duration::from_secs(2 * limits::RENDER_RETRY_SECS_MIN)));
+        assert_eq!(retries.defects(&input("a").digest).len(), 1);
     }
 
     #[test]
-    fn what_is_being_tried_is_not_due_meanwhile() {
-        let (mut waiting, start) = (Waiting::default(), Instant::now());
-        waiting.failed(input("a"), Vec::new(), start);
-        let tried = |one: &Digest| *one == input("a").digest;
+    fn running_retry_is_not_due() {
+        let (mut retries, start) = (Waiting::default(), Instant::now());
+        retries.failed(input("a"), Vec::new(), start);
+        let running = |one: &Digest| *one == input("a").digest;
         let later = start + Duration::from_secs(limits::RENDER_RETRY_SECS_MIN);
-        waiting.put_off(later, tried);
-        assert_eq!((waiting.next(tried), waiting.due(later, tried)), (None, Vec::new()));
-        assert_eq!((waiting.next(nobody), waiting.due(later, nobody)), (Some(later), vec![input("a")]));
+        retries.put_off(later, running);
+        assert_eq!((retries.next(running), retries.due(later, running)), (None, Vec::new()));
+        assert_eq!((retries.next(nobody), retries.due(later, nobody)), (Some(later), vec![input("a")]));
     }
 
     #[test]
-    fn what_is_no_input_any_more_is_forgotten() {
-        let (mut waiting, now) = (Waiting::default(), Instant::now());
-        waiting.failed(input("a"), Vec::new(), now);
-        waiting.failed(input("b"), Vec::new(), now);
-        waiting.retain(&[input("b").digest].into());
-        assert!(!waiting.is_early(&input("a").digest, now) && waiting.is_early(&input("b").digest, now));
+    fn drops_inputs_that_are_no_longer_needed() {
+        let (mut retries, now) = (Waiting::default(), Instant::now());
+        retries.failed(input("a"), Vec::new(), now);
+        retries.failed(input("b"), Vec::new(), now);
+        retries.retain(&[input("b").digest].into());
+        assert!(!retries.is_early(&input("a").digest, now) && retries.is_early(&input("b").digest, now));
     }
 }

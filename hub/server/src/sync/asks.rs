@@ -1,4 +1,4 @@
-//! Asks of operators on their way to one spoke: one at a time, those about one bundle answered together.
+//! Queues diff requests for one spoke. One is in flight at a time, and requests for the same bundle share a response.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,10 +8,9 @@ use proto_model::limits;
 use proto_model::live_diff::{Answer, BundleDiff};
 use tokio::sync::oneshot;
 
-/// What comes of an ask: the spoke's answer, or why it gave none.
+/// The spoke's diff, or its reason for refusing.
 pub(super) type Outcome = Result<Arc<BundleDiff>, String>;
 
-/// The asks of one stream.
 #[derive(Debug, Default)]
 pub struct Asks {
     state: Mutex<State>,
@@ -31,14 +30,13 @@ struct Ask {
 }
 
 impl Ask {
-    /// Whether anybody still waits for it.
     fn is_wanted(&self) -> bool {
         self.askers.iter().any(|asker| !asker.is_closed())
     }
 }
 
 impl Asks {
-    /// Asks about a bundle; the stream must be told to look. `None`: too many wait already.
+    /// Queues a request; the caller must then wake the stream. `None` if the queue is full.
     #[must_use]
     pub fn ask(&self, bundle: &str) -> Option<oneshot::Receiver<Outcome>> {
         let (asker, answer) = oneshot::channel();
@@ -58,11 +56,11 @@ impl Asks {
         Some(answer)
     }
 
-    /// The next ask to send, if none is under way, or none that can still be answered in time.
+    /// The next request to send, unless one is in flight and has not timed out.
     pub(crate) fn next(&self, now: Instant) -> Option<(u64, String)> {
         let mut state = self.lock();
-        let patience = Duration::from_secs(limits::ASK_SECS_MAX);
-        if state.under_way.as_ref().is_some_and(|(_, since, _)| now.duration_since(*since) < patience) {
+        let timeout = Duration::from_secs(limits::ASK_SECS_MAX);
+        if state.under_way.as_ref().is_some_and(|(_, since, _)| now.duration_since(*since) < timeout) {
             return None;
         }
         state.under_way = None;
@@ -78,19 +76,19 @@ impl Asks {
         Some((id, bundle))
     }
 
-    /// The spoke answered. An answer that nobody waits for is nobody's.
+    /// Delivers the spoke's response. One that does not match the request in flight is ignored.
     pub(crate) fn answered(&self, answer: Answer) {
         let mut state = self.lock();
         let Some((_, _, ask)) = state.under_way.take_if(|(id, _, _)| *id == answer.id) else { return };
         drop(state);
         let outcome = answer.outcome.map(Arc::new);
         for asker in ask.askers {
-            // Who has gone does not want it.
+            // The caller may have given up.
             let _ = asker.send(outcome.clone());
         }
     }
 
-    /// The stream has ended: whoever waits is told by the end of their channel.
+    /// Fails all pending requests by dropping their senders.
     pub(crate) fn close(&self) {
         let mut state = self.lock();
         state.under_way = None;
@@ -105,11 +103,11 @@ impl Asks {
 impl Ask {
     fn join(&mut self, asker: oneshot::Sender<Outcome>) -> bool {
         self.askers.retain(|asker| !asker.is_closed());
-        let has_room = self.askers.len() < limits::ASKERS_MAX;
-        if has_room {
+        let has_capacity = self.askers.len() < limits::ASKERS_MAX;
+        if has_capacity {
             self.askers.push(asker);
         }
-        has_room
+        has_capacity
     }
 }
 
@@ -124,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn one_ask_at_a_time_and_one_answer_for_all_who_ask_the_same() {
+    fn sends_one_request_at_a_time_and_shares_responses() {
         let (asks, now) = (Asks::default(), Instant::now());
         let mut first = asks.ask("main/a").unwrap();
         let mut second = asks.ask("main/b").unwrap();
@@ -132,7 +130,7 @@ mod tests {
         let mut third = asks.ask("main/a").unwrap();
         assert_eq!(asks.next(now), None);
         asks.answered(answer(9, 9));
-        assert!(first.try_recv().is_err(), "an answer to another ask");
+        assert!(first.try_recv().is_err(), "the response is for another request");
         asks.answered(answer(1, 3));
         for one in [&mut first, &mut third] {
             assert_eq!(one.try_recv().unwrap().unwrap().same, 3);
@@ -143,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_answered_in_time_makes_room_and_what_nobody_waits_for_is_not_asked() {
+    fn skips_timed_out_and_abandoned_requests() {
         let (asks, now) = (Asks::default(), Instant::now());
         let _slow = asks.ask("main/a").unwrap();
         drop(asks.ask("main/b"));
@@ -154,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_is_bounded() {
+    fn queue_is_bounded() {
         let asks = Asks::default();
         let kept: Vec<_> = (0..limits::ASKS_PER_CLUSTER_MAX).map(|n| asks.ask(&format!("main/{n}")).unwrap()).collect();
         assert!(asks.ask("main/one-more").is_none());

@@ -1,4 +1,4 @@
-//! What tonic polls for the next message of a stream.
+//! Adapts a stream's outgoing channel for tonic.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -8,8 +8,8 @@ use tokio::sync::mpsc;
 use tokio_stream::Stream;
 use tonic::Status;
 
-/// The messages of one stream. After each it is once not ready: tonic gathers what is ready into a
-/// buffer of 32 KiB, which every stream would then keep.
+/// Returns `Pending` once after each message. Otherwise tonic batches ready messages into a 32 KiB buffer, which every
+/// stream would then keep.
 pub struct Outgoing {
     messages: mpsc::Receiver<Result<HubMessage, Status>>,
     rests: bool,

@@ -1,4 +1,4 @@
-//! What a spoke holds, heard by a hub that came back from an older state: it becomes what the cluster is assigned.
+//! Resyncs a cluster after the hub was restored: the bundles that the spoke reports become the cluster's assignment.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -17,7 +17,7 @@ use crate::bodies::Bodies;
 use crate::collect;
 use crate::hub::Hub;
 
-/// What was heard of one spoke so far.
+/// The bundles that one spoke has reported so far.
 #[derive(Default)]
 pub(super) struct Counting {
     told: Vec<Recount>,
@@ -25,7 +25,7 @@ pub(super) struct Counting {
 }
 
 impl Counting {
-    /// Takes what is held of one bundle. `false`: it is more than one spoke may make the hub hold.
+    /// Adds one bundle. Returns `false` if the spoke has exceeded its limits.
     pub(super) fn take(&mut self, recount: Recount) -> bool {
         let names = recount.objects.keys().map(|one| one.kind.group.len() + one.kind.kind.len() + one.name.len());
         self.bytes += names.map(|names| names + 128).sum::<usize>() + 512;
@@ -33,10 +33,7 @@ impl Counting {
         self.told.len() <= limits::BUNDLES_PER_CLUSTER_MAX && self.bytes <= limits::RECOUNTS_BYTES_MAX
     }
 
-    /// Brings it into the log.
-    ///
-    /// # Errors
-    /// Why it is not there; the spoke will say it again.
+    /// Writes the reported bundles to the log. After an error, the spoke sends them again.
     pub(super) async fn finish(
         self,
         hub: &Arc<Hub>,
@@ -46,15 +43,15 @@ impl Counting {
     ) -> Result<(), String> {
         let (this, name) = (Arc::clone(hub), cluster.to_owned());
         let spoke = move || compared(&this, Spoke { cluster: &name, session: session.number, generation }, self.told);
-        let compared = spawn_blocking(spoke).await.map_err(|_| "a defect of the hub; see its log")?;
+        let compared = spawn_blocking(spoke).await.map_err(|_| "internal error; see the hub's log")?;
         let (commands, bodies) = compared.map_err(|error| error.to_string())?;
         hub.replicas.spread(&hub.bodies, bodies).await;
         let changed: usize = commands.iter().map(|part| part.held.len() + part.gone.len()).sum();
-        info!(cluster, changed, "the spoke said what it holds");
+        info!(cluster, changed, "resynced the cluster from its spoke");
         for command in commands {
             hub.leader.command(Command::Recount(command)).await.map_err(|refused| refused.to_string())?;
         }
-        // What was said before was about something that the hub did not know.
+        // Resubmit the reports: they referred to assignments that the hub did not know.
         for report in hub.node.reports_of(cluster) {
             hub.leader.report(cluster, session, Report::clone(&report), Instant::now()).await;
         }
@@ -62,7 +59,7 @@ impl Counting {
     }
 }
 
-/// Bodies as they lie in the store: what is in memory may be gone there.
+/// Checks variants against the store, because a cached one may have been collected.
 struct Stored<'a>(&'a Bodies);
 
 impl resync::Bodies for Stored<'_> {
@@ -79,7 +76,8 @@ impl resync::Bodies for Stored<'_> {
     }
 }
 
-/// What is not as the hub knows it, and the bodies that the log will name for it, which are stored here. Blocking.
+/// Compares the spoke's bundles with Fleet and stores the bodies needed. Returns the commands and the digests of those
+/// bodies. Blocks.
 fn compared(hub: &Hub, spoke: Spoke<'_>, told: Vec<Recount>) -> Result<(Vec<Recounted>, Vec<Digest>), StoreError> {
     let state = hub.state();
     let Difference { commands, variables, identities } =

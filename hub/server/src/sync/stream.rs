@@ -1,4 +1,4 @@
-//! One spoke's stream.
+//! Drives one spoke's sync stream, from Hello to disconnect.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -27,36 +27,34 @@ use crate::node;
 
 type Out = mpsc::Sender<Result<HubMessage, Status>>;
 
-/// How a stream ends.
+/// Why a stream ends.
 #[derive(Debug)]
 pub(super) enum End {
-    /// The spoke went away, or the transport did.
+    /// The spoke disconnected, or the transport failed.
     Gone,
-    /// The spoke is told why.
+    /// The reason is sent to the spoke.
     Refused(Refusal),
-    /// The spoke does not speak the protocol.
+    /// The spoke violated the protocol.
     Broken(String),
-    /// Another replica serves the spoke better: this one stops, hears no leader, or knows less than the spoke.
+    /// The spoke should use another replica: this one is stopping, has no leader or is behind the spoke.
     Elsewhere,
 }
 
-/// The message of a refusal.
 pub(super) fn refused(reason: Refusal) -> HubMessage {
     let encoded = to_spoke::encode(&ToSpoke::Refused(reason)).unwrap_or_default();
     encoded.into_iter().next().unwrap_or_default()
 }
 
-/// Serves one stream to its end.
 pub(super) async fn serve(hub: Arc<Hub>, cluster: String, peer: Arc<Peer>, inbound: Streaming<SpokeMessage>, out: Out) {
     let mut inbound = Inbound { messages: inbound, reader: to_hub::Reader::default() };
     let end = match Live::attach(&hub, &cluster, &peer, &mut inbound).await {
-        Ok(mut live) => {
-            info!(cluster, session = live.id.number, "spoke attached");
+        Ok(mut connection) => {
+            info!(cluster, session = connection.id.number, "spoke connected");
             hub.metrics.streams.inc();
-            let end = live.run(&mut inbound, &out).await;
+            let end = connection.run(&mut inbound, &out).await;
             hub.metrics.streams.dec();
-            live.stream.asks.close();
-            hub.node.detach(&cluster, &live.stream);
+            connection.stream.asks.close();
+            hub.node.detach(&cluster, &connection.stream);
             if !hub.state().fleet().clusters.contains_key(&cluster) {
                 hub.node.forget(&cluster);
             }
@@ -69,35 +67,35 @@ pub(super) async fn serve(hub: Arc<Hub>, cluster: String, peer: Arc<Peer>, inbou
     };
     let last = match end {
         End::Gone => {
-            debug!(cluster, "spoke went away");
+            debug!(cluster, "spoke disconnected");
             return;
         }
         End::Refused(reason) => {
-            info!(cluster, reason = reason.message(), "stream ended");
+            info!(cluster, reason = reason.message(), "refused a spoke's stream");
             Ok(refused(reason))
         }
         End::Broken(reason) => {
-            warn!(cluster, reason, "stream broken");
+            warn!(cluster, reason, "closed a spoke's stream after a protocol error");
             Err(Status::invalid_argument(reason))
         }
         End::Elsewhere => {
-            debug!(cluster, "spoke sent elsewhere");
+            debug!(cluster, "redirected a spoke to another replica");
             let others = hub.replicas.other_addresses().into_iter().take(limits::HUB_ADDRESSES_MAX).collect();
             Ok(to_spoke::encode_move(others).unwrap_or_default())
         }
     };
-    // A peer that does not read must not keep the task.
+    // A spoke that does not read must not keep this task alive.
     let _ = timeout(Duration::from_secs(limits::HELLO_SECS_MAX), out.send(last)).await;
 }
 
-/// The messages of a spoke, put together.
+/// Reassembles a spoke's messages from their chunks.
 struct Inbound {
     messages: Streaming<SpokeMessage>,
     reader: to_hub::Reader,
 }
 
 impl Inbound {
-    /// The next complete word. Cancelling it loses nothing.
+    /// The next complete message. Cancel-safe.
     async fn next(&mut self) -> Result<ToHub, End> {
         loop {
             let message = match self.messages.message().await {
@@ -117,19 +115,19 @@ impl Inbound {
             Ok(Ok(ToHub::Hello(hello))) => Ok(hello),
             Ok(Ok(_)) => Err(End::Broken("the first message must be a Hello".into())),
             Ok(Err(end)) => Err(end),
-            Err(_) => Err(End::Broken("no Hello came in time".into())),
+            Err(_) => Err(End::Broken("timed out waiting for Hello".into())),
         }
     }
 }
 
-/// What is on its way to the transport.
+/// The remaining chunks of the message being sent.
 struct Going {
     messages: std::iter::Peekable<Messages<HubMessage>>,
-    /// Whether its bytes count as sent content.
+    /// Whether it counts towards the delta byte metrics.
     counts: bool,
 }
 
-/// A stream that stands.
+/// An established stream.
 struct Live<'a> {
     hub: &'a Arc<Hub>,
     cluster: &'a str,
@@ -139,20 +137,19 @@ struct Live<'a> {
     session: Session,
     fence: Fence,
     going: Option<Going>,
-    /// A renewed certificate to send next, PEM.
+    /// A renewed certificate to send next, in PEM.
     certificate: Option<Vec<u8>>,
-    /// Whether the log knows that its cluster has left.
+    /// Whether the cluster's departure has been recorded in the log.
     has_parted: bool,
-    /// The generation that the spoke came with.
+    /// The generation in the spoke's Hello.
     came_with: u64,
-    /// What it holds, as far as it said so to a hub that lost it.
     counting: Counting,
     /// The apply rules from the spoke's Hello.
     apply_rules: u32,
 }
 
 impl<'a> Live<'a> {
-    /// From the Hello to a session that stands in the log.
+    /// Reads the Hello and records the new session in the log.
     async fn attach(hub: &'a Arc<Hub>, cluster: &'a str, peer: &'a Peer, inbound: &mut Inbound) -> Result<Self, End> {
         let hello = inbound.hello().await?;
         let admitted = admitted(hub, cluster, peer, &hello).await?;
@@ -167,7 +164,7 @@ impl<'a> Live<'a> {
             hub.node.detach(cluster, &stream);
             return opened;
         }
-        // What the spoke need not say again holds from now on in this session.
+        // The spoke does not resend reports that this replica has, so submit them under the new session.
         for report in hub.node.reports_of(cluster) {
             if is_news(hub.state().fleet(), cluster, session, &report) {
                 hub.leader.report(cluster, session, Report::clone(&report), Instant::now()).await;
@@ -197,7 +194,7 @@ impl<'a> Live<'a> {
         let mut session = Session::open(hello, target, hub.node.level(cluster)).map_err(End::Refused)?;
         state.fleet().suspensions_told(cluster).iter().for_each(|all| session.suspend(all));
         if session.is_current() {
-            // Nothing is sent to it, so nothing will be acked.
+            // No delta will be sent, so no ack will come.
             let held = fence.generation;
             hub.node.update(cluster, |connection| connection.acked_generation = held);
         }
@@ -212,7 +209,7 @@ impl<'a> Live<'a> {
             going: None,
             certificate: None,
             has_parted: false,
-            // Without a hub's id nothing vouches for the number.
+            // Without a hub id, the generation is not covered by a MAC.
             came_with: if hello.fence.hub_id.is_empty() { 0 } else { hello.fence.generation },
             counting: Counting::default(),
             apply_rules: hello.apply_rules,
@@ -221,11 +218,11 @@ impl<'a> Live<'a> {
 
     async fn run(&mut self, inbound: &mut Inbound, out: &Out) -> End {
         let mut stop = self.hub.stop.clone();
-        let left = self.peer.not_after.duration_since(SystemTime::now()).unwrap_or_default();
-        let mut expired = std::pin::pin!(tokio::time::sleep(left));
-        let mut forsaken = std::pin::pin!(self.hub.replicas.clone().forsaken());
-        let again = Duration::from_secs(limits::NACK_RETRY_SECS);
-        let mut again = tokio::time::interval_at(tokio::time::Instant::now() + again, again);
+        let validity = self.peer.not_after.duration_since(SystemTime::now()).unwrap_or_default();
+        let mut expired = std::pin::pin!(tokio::time::sleep(validity));
+        let mut isolated = std::pin::pin!(self.hub.replicas.clone().forsaken());
+        let retry = Duration::from_secs(limits::NACK_RETRY_SECS);
+        let mut retry = tokio::time::interval_at(tokio::time::Instant::now() + retry, retry);
         loop {
             if let Err(end) = self.prepare() {
                 return end;
@@ -236,9 +233,9 @@ impl<'a> Live<'a> {
             let step = tokio::select! {
                 () = stream.displaced.notified() => Err(End::Refused(Refusal::Displaced)),
                 () = stopping(&mut stop) => Err(End::Elsewhere),
-                () = forsaken.as_mut() => Err(End::Elsewhere),
+                () = isolated.as_mut() => Err(End::Elsewhere),
                 () = expired.as_mut() => Err(End::Refused(Refusal::Retry)),
-                _ = again.tick() => {
+                _ = retry.tick() => {
                     self.session.try_again();
                     self.look_again()
                 }
@@ -261,7 +258,7 @@ impl<'a> Live<'a> {
         }
     }
 
-    /// Encodes the next thing to send, where there is one and nothing is on its way.
+    /// Encodes the next message, unless one is still being sent.
     fn prepare(&mut self) -> Result<(), End> {
         if self.going.is_some() {
             return Ok(());
@@ -307,7 +304,7 @@ impl<'a> Live<'a> {
         }
     }
 
-    /// Says that a cluster which leaves has let go of everything, once its spoke has stored that it holds nothing.
+    /// Completes a cluster's removal once its spoke has acknowledged an empty assignment.
     async fn part(&mut self) {
         if self.has_parted {
             return;
@@ -321,11 +318,12 @@ impl<'a> Live<'a> {
             return;
         }
         let command = Command::Left { cluster: self.cluster.to_owned() };
-        // The next change ends the stream. Where this is refused, something came between, which is a change, too.
+        // The resulting change to Fleet ends the stream. If this is rejected, Fleet changed too, and the loop tries
+        // again.
         self.has_parted = self.hub.leader.command(command).await.is_ok();
     }
 
-    fn send(&mut self, room: mpsc::Permit<'_, Result<HubMessage, Status>>) {
+    fn send(&mut self, permit: mpsc::Permit<'_, Result<HubMessage, Status>>) {
         let Some(going) = &mut self.going else { return };
         if let Some(message) = going.messages.next() {
             if going.counts {
@@ -333,7 +331,7 @@ impl<'a> Live<'a> {
                 self.hub.node.sent(self.cluster, bytes);
                 self.hub.metrics.delta_bytes.inc_by(bytes);
             }
-            room.send(Ok(message));
+            permit.send(Ok(message));
         }
         if going.messages.peek().is_none() {
             self.going = None;
@@ -353,21 +351,23 @@ impl<'a> Live<'a> {
                 return self.look_again();
             }
             Some(News::Nacked(generation, message)) => {
-                warn!(cluster = self.cluster, generation, "the spoke refused a delta: {message}");
+                warn!(cluster = self.cluster, generation, "the spoke rejected a delta: {message}");
                 let nack = Some(message);
                 self.hub.node.update(self.cluster, |connection| connection.nack = nack);
                 return self.look_again();
             }
             Some(News::Recount(recount)) => {
                 let fits = self.counting.take(recount);
-                return fits.then_some(()).ok_or_else(|| End::Broken("it holds more than a cluster can have".into()));
+                return fits
+                    .then_some(())
+                    .ok_or_else(|| End::Broken("the resync exceeds the size limits of a cluster".into()));
             }
             Some(News::Recounted) => {
                 let counting = std::mem::take(&mut self.counting);
-                let heard = counting.finish(self.hub, self.cluster, self.id, self.came_with);
-                let heard = timeout(Duration::from_secs(limits::RECOUNT_SECS_MAX), heard).await;
-                if let Err(reason) = heard.unwrap_or_else(|_| Err("the other replicas do not answer".into())) {
-                    warn!(cluster = self.cluster, reason, "what the spoke holds is not in the log; it says it again");
+                let result = counting.finish(self.hub, self.cluster, self.id, self.came_with);
+                let result = timeout(Duration::from_secs(limits::RECOUNT_SECS_MAX), result).await;
+                if let Err(reason) = result.unwrap_or_else(|_| Err("timed out waiting for the other replicas".into())) {
+                    warn!(cluster = self.cluster, reason, "cannot record the cluster's resync; the spoke will retry");
                     return Err(End::Refused(Refusal::Retry));
                 }
                 self.session.counted();
@@ -375,7 +375,7 @@ impl<'a> Live<'a> {
             }
             Some(News::Report(report)) => {
                 self.hub.metrics.reports.inc();
-                // Whatever else a spoke makes up takes no place in the leader's queue.
+                // Reports for unknown bundles must not take up the leader's queue.
                 let is_known = self.hub.state().fleet().bundles.contains_key(&report.bundle);
                 if self.hub.node.report(self.cluster, &report) && is_known {
                     self.hub.leader.report(self.cluster, self.id, report, Instant::now()).await;
@@ -388,32 +388,31 @@ impl<'a> Live<'a> {
         Ok(())
     }
 
-    /// Fleet changed: is this spoke still served, and what must it hold now?
+    /// Checks that the spoke may still be served, and updates its target from Fleet.
     fn look_again(&mut self) -> Result<(), End> {
         let state = self.hub.state();
         let known = admission::standing(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
         if known.incarnation != self.id.incarnation {
             return Err(End::Refused(Refusal::Retry));
         }
-        // Its spoke has a later stream, at another replica.
+        // The spoke has opened a newer stream on another replica.
         if known.session > self.id.number {
             return Err(End::Refused(Refusal::Displaced));
         }
         state.fleet().suspensions_told(self.cluster).iter().for_each(|all| self.session.suspend(all));
-        // It joined again meanwhile, and a hub that was recovered asks for what it holds when a session begins.
+        // The cluster needs a resync, which can only be requested at the start of a session.
         if !state.fleet().is_counted(known) && !self.session.is_counting() {
             return Err(End::Refused(Refusal::Retry));
         }
-        // Until it has said what it holds, nobody can tell what it should.
+        // There is no target until the resync is complete.
         if state.fleet().fence(known) == self.fence || !state.fleet().is_counted(known) {
             return Ok(());
         }
-        // One delta is under way at a time: what comes after it is worked out once it has arrived,
-        // however often Fleet changes meanwhile.
+        // Only one delta is in flight. The next one is computed after its ack, however often Fleet changes until then.
         if self.session.is_under_way() {
             return Ok(());
         }
-        // A body that is missing is an error that was told; it is looked for again.
+        // If a body is missing, it has been requested, and the stream is woken when it arrives.
         if let Some(target) = target(self.hub, state.fleet(), known) {
             self.fence = target.fence.clone();
             self.session.retarget(target);
@@ -421,7 +420,7 @@ impl<'a> Live<'a> {
         Ok(())
     }
 
-    /// Signs the enrolled key anew. Another key must join, with a token.
+    /// Issues a new certificate for the enrolled key. A different key must join with a token.
     fn renew(&mut self, csr: &[u8]) -> Result<(), End> {
         let state = self.hub.state();
         admission::standing(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
@@ -445,9 +444,9 @@ fn going(encoded: &Encoded<HubMessage>, counts: bool) -> Going {
     Going { messages: encoded.messages().peekable(), counts }
 }
 
-fn encoded(word: &ToSpoke) -> Result<Encoded<HubMessage>, End> {
-    to_spoke::encode_shared(word).map_err(|error| {
-        // What was accepted into the fleet must fit; the limits of the catalog see to it.
+fn encoded(message: &ToSpoke) -> Result<Encoded<HubMessage>, End> {
+    to_spoke::encode_shared(message).map_err(|error| {
+        // The catalog's limits should make this impossible.
         error!(%error, "a message to a spoke is too large");
         End::Refused(Refusal::Retry)
     })
@@ -455,7 +454,7 @@ fn encoded(word: &ToSpoke) -> Result<Encoded<HubMessage>, End> {
 
 fn found(part: Option<crate::bodies::Part>, digest: &proto_model::Digest) -> Result<crate::bodies::Part, End> {
     part.ok_or_else(|| {
-        error!(%digest, "a body that is assigned or asked for is not in the store");
+        error!(%digest, "an assigned or requested body is not in the store");
         End::Refused(Refusal::Retry)
     })
 }

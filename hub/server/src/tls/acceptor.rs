@@ -1,5 +1,6 @@
-//! Accepts connections: a task and a timeout for each handshake, a cap on handshakes under way and
-//! on connections, and HTTP/2 with small buffers.
+//! Accepts TLS connections and serves gRPC on them.
+//!
+//! Each handshake has its own task and timeout. Handshakes and connections are capped, and HTTP/2 buffers are small.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -26,14 +27,13 @@ use tracing::debug;
 use crate::identity::{Name, Peer};
 use crate::metrics::Metrics;
 
-/// What an acceptor bears.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Time for one handshake.
+    /// Timeout for one handshake.
     pub handshake: Duration,
-    /// Handshakes under way.
+    /// Concurrent handshakes.
     pub handshakes: usize,
-    /// Connections open, those in a handshake included.
+    /// Open connections, including those still in the handshake.
     pub connections: usize,
 }
 
@@ -47,16 +47,14 @@ impl Default for Limits {
     }
 }
 
-/// The other end of a connection; an extension of every request on it.
+/// The client of a connection, attached to every request as an extension.
 #[derive(Clone, Debug)]
 pub struct Remote {
-    /// Where it comes from.
     pub address: SocketAddr,
-    /// Whom its certificate names; `None` without a certificate of this hub.
+    /// `None` if the client presented no certificate of this hub.
     pub peer: Option<Arc<Peer>>,
 }
 
-/// Serves routes over TLS.
 pub struct Acceptor {
     tls: Arc<ServerConfig>,
     hub_id: Arc<str>,
@@ -66,14 +64,12 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
-    /// An acceptor for the routes of a hub.
     #[must_use]
     pub fn new(tls: Arc<ServerConfig>, hub_id: &str, routes: Routes, limits: Limits, metrics: Arc<Metrics>) -> Self {
         Self { tls, hub_id: hub_id.into(), routes: routes.prepare(), limits, metrics }
     }
 
-    /// Accepts until `stop` turns true, then lets the connections end, for at most
-    /// `limits::DRAIN_SECS_MAX`.
+    /// Accepts until `stop` becomes true, then drains connections for at most `limits::DRAIN_SECS_MAX`.
     pub async fn serve(self, listener: TcpListener, stop: watch::Receiver<bool>) {
         let this = Arc::new(self);
         let handshakes = Arc::new(Semaphore::new(this.limits.handshakes));
@@ -88,7 +84,7 @@ impl Acceptor {
             };
             let (socket, address, handshake) = accepted;
             let Ok(connection) = Arc::clone(&connections).try_acquire_owned() else {
-                // Dropping the socket closes it: the caller tries again, later or elsewhere.
+                // Dropping the socket closes it; the client retries later or at another replica.
                 this.metrics.connections_refused.inc();
                 continue;
             };
@@ -104,8 +100,8 @@ impl Acceptor {
         let _ = tokio::time::timeout(Duration::from_secs(limits::DRAIN_SECS_MAX), drained).await;
     }
 
-    /// The next socket, once there is room for its handshake. Peers that stay silent hold their
-    /// place for the time of a handshake, no longer.
+    /// Waits for a handshake permit, then accepts a socket. A silent client holds the permit until the handshake
+    /// timeout.
     async fn next(
         &self,
         listener: &TcpListener,
@@ -117,8 +113,8 @@ impl Acceptor {
             match listener.accept().await {
                 Ok((socket, address)) => return (socket, address, permit),
                 Err(error) => {
-                    // Out of descriptors, or the peer went away in between: do not spin.
-                    debug!(%error, "accept");
+                    // Out of file descriptors, or the client already disconnected. Do not spin.
+                    debug!(%error, "cannot accept a connection");
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
             }
@@ -143,7 +139,7 @@ impl Acceptor {
             }
             Err(_) => {
                 self.metrics.handshakes_failed.inc();
-                debug!(%address, "TLS handshake took too long");
+                debug!(%address, "TLS handshake timed out");
                 return;
             }
         };
@@ -166,12 +162,12 @@ impl Acceptor {
 async fn serve_http(
     stream: TlsStream<TcpStream>,
     service: WithRemote,
-    patience: Duration,
+    request_timeout: Duration,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), hyper::Error> {
     let has_asked = Arc::clone(&service.has_asked);
     let is_replica = service.remote.peer.as_ref().is_some_and(|peer| matches!(peer.name, Name::Replica(_)));
-    // Spokes are many and are told little; replicas are few and bring each other whole bodies.
+    // Spokes are numerous and receive little data; replicas are few and exchange whole bodies.
     let (window, send_buffer) = match is_replica {
         true => (limits::REPLICA_WINDOW_BYTES, limits::REPLICA_WINDOW_BYTES as usize),
         false => (limits::SYNC_WINDOW_BYTES, limits::SYNC_SEND_BUFFER_BYTES),
@@ -188,17 +184,18 @@ async fn serve_http(
     let connection = http.serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
     let stopped = async {
-        // A sender that is gone has stopped, too.
+        // A dropped sender also means that the hub stopped.
         let _ = stop.wait_for(|stop| *stop).await;
     };
     let mut stopped = std::pin::pin!(stopped);
     tokio::select! {
         ended = connection.as_mut() => return ended,
         () = stopped.as_mut() => connection.as_mut().graceful_shutdown(),
-        () = tokio::time::sleep(patience) => {
-            // Anybody can shake hands, and a place is worth as much as a spoke's: who asks for nothing loses it.
+        () = tokio::time::sleep(request_timeout) => {
+            // A handshake needs no certificate, so close connections that send no request: they would take a spoke's
+            // slot.
             if !has_asked.load(Ordering::Relaxed) {
-                debug!("a connection asked for nothing in time");
+                debug!("closing a connection that sent no request in time");
                 return Ok(());
             }
             tokio::select! {
@@ -210,7 +207,7 @@ async fn serve_http(
     connection.await
 }
 
-/// Between one and two times `limits::SYNC_PING_SECS`, so that a fleet does not ping in step.
+/// Between one and two times `limits::SYNC_PING_SECS`, so that connections are not all pinged at once.
 fn ping_interval() -> Duration {
     let jitter = crate::rate::jitter_millis(limits::SYNC_PING_SECS * 1000);
     Duration::from_millis(limits::SYNC_PING_SECS * 1000 + jitter)
@@ -220,7 +217,6 @@ fn ping_interval() -> Duration {
 struct WithRemote {
     routes: Routes,
     remote: Remote,
-    /// Whether a request came on this connection.
     has_asked: Arc<AtomicBool>,
 }
 

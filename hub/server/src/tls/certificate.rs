@@ -1,4 +1,4 @@
-//! The hub's own certificate, exchanged while connections stand, and the rustls configuration.
+//! Builds the rustls configuration and renews the hub's server certificate without dropping connections.
 
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
@@ -12,37 +12,31 @@ use tracing::{error, info};
 
 use crate::identity::{Authority, Error};
 
-/// The server certificate of this process: it lives in memory alone, and is made anew in time.
+/// The server certificate. It exists only in memory.
 #[derive(Debug)]
 pub struct Certificate {
     key: RwLock<Arc<CertifiedKey>>,
 }
 
 impl Certificate {
-    /// Makes the first one, and when to make the next.
-    ///
-    /// # Errors
-    /// A host cannot stand in a certificate.
+    /// Issues the first certificate and returns it with its renewal time.
     pub fn make(authority: &Authority, hosts: &[String], now: SystemTime) -> Result<(Arc<Self>, SystemTime), Error> {
-        let made = authority.server(hosts, now)?;
-        let renew_at = renew_at(now, made.not_after);
-        Ok((Arc::new(Self { key: RwLock::new(made.key) }), renew_at))
+        let issued = authority.server(hosts, now)?;
+        let renew_at = renew_at(now, issued.not_after);
+        Ok((Arc::new(Self { key: RwLock::new(issued.key) }), renew_at))
     }
 
-    /// Makes a new one for the connections to come, and says when to make the next.
-    ///
-    /// # Errors
-    /// As [`Certificate::make`].
+    /// Issues a certificate for future connections and returns the next renewal time.
     pub fn renew(&self, authority: &Authority, hosts: &[String], now: SystemTime) -> Result<SystemTime, Error> {
-        let made = authority.server(hosts, now)?;
-        *self.key.write().unwrap_or_else(PoisonError::into_inner) = made.key;
-        Ok(renew_at(now, made.not_after))
+        let issued = authority.server(hosts, now)?;
+        *self.key.write().unwrap_or_else(PoisonError::into_inner) = issued.key;
+        Ok(renew_at(now, issued.not_after))
     }
 
-    /// Renews for as long as it is polled.
+    /// Renews the certificate whenever it is due.
     pub async fn keep_fresh(self: Arc<Self>, authority: Arc<Authority>, hosts: Vec<String>, mut renew_at: SystemTime) {
         loop {
-            // A short sleep each time: a timer over days would miss a machine that slept.
+            // Check often: a timer of several days would not count time during which the machine was suspended.
             tokio::time::sleep(Duration::from_secs(limits::CERTIFICATE_CHECK_SECS)).await;
             let now = SystemTime::now();
             if now < renew_at {
@@ -53,7 +47,7 @@ impl Certificate {
                     renew_at = next;
                     info!("renewed the server certificate");
                 }
-                Err(error) => error!(%error, "the server certificate could not be renewed"),
+                Err(error) => error!(%error, "cannot renew the server certificate"),
             }
         }
     }
@@ -65,11 +59,8 @@ impl ResolvesServerCert for Certificate {
     }
 }
 
-/// The configuration of the port: TLS 1.3, HTTP/2, client certificates of this hub's CA optional.
-/// Who needs one is decided for each call: joining needs none.
-///
-/// # Errors
-/// The CA's certificates cannot be trusted.
+/// TLS 1.3 and HTTP/2. A client certificate from this hub's CA is optional here, because joining needs none; each call
+/// is authorized separately.
 pub fn config(authority: &Authority, certificate: Arc<Certificate>) -> Result<Arc<ServerConfig>, Error> {
     let tls = |error: String| Error::Tls(error);
     let provider = Arc::new(aws_lc_rs::default_provider());
@@ -87,7 +78,7 @@ pub fn config(authority: &Authority, certificate: Arc<Certificate>) -> Result<Ar
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(certificate);
     config.alpn_protocols = vec![b"h2".to_vec()];
-    // A resumed handshake costs half of a full one: what a fleet pays when it comes back.
+    // A resumed handshake costs half as much as a full one, which matters when the whole fleet reconnects.
     config.ticketer = aws_lc_rs::Ticketer::new().map_err(|error| tls(error.to_string()))?;
     config.send_tls13_tickets = 1;
     Ok(Arc::new(config))

@@ -1,4 +1,4 @@
-//! TLS of the one port: our own acceptor, certificates that reload, and who the peer is.
+//! TLS for the hub's gRPC port: the acceptor, the self-renewing server certificate and the client's identity.
 
 mod acceptor;
 mod certificate;

@@ -1,4 +1,4 @@
-//! A real hub in this process, clients over real TLS, and a spoke that does as it is told.
+//! Test fixtures: an in-process hub, TLS clients and a fake spoke.
 #![allow(dead_code, unreachable_pub, reason = "not every test file uses all of it")]
 
 use std::collections::BTreeMap;
@@ -30,10 +30,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Status, Streaming};
 
-/// Long enough for any step of a test that works.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A hub, its directory, and a repository that it reads.
+/// A hub with its data directory and Git repository.
 pub struct World {
     pub temp: tempfile::TempDir,
     pub hub: Option<Running>,
@@ -41,16 +40,16 @@ pub struct World {
 }
 
 impl World {
-    /// A hub over a repository with these files.
+    /// Starts a hub on a repository with these files.
     pub async fn start(files: &[(&str, &str)]) -> Self {
         let temp = tempfile::tempdir().unwrap();
         git(&temp.path().join("repo"), &["init", "-q", "-b", "main"]);
         let dir = Dir::new(temp.path().join("hub"));
         let open = ["127.0.0.1:0".to_owned()];
-        let made = identity::init(&dir, &open, None, std::time::SystemTime::now()).await.unwrap();
-        let context = serde_json::from_slice(&std::fs::read(made.context).unwrap()).unwrap();
+        let created = identity::init(&dir, &open, None, std::time::SystemTime::now()).await.unwrap();
+        let context = serde_json::from_slice(&std::fs::read(created.context).unwrap()).unwrap();
         let mut world = Self { temp, hub: None, context };
-        // What a test shows is not how changes are paced.
+        // Roll out in a single wave: these tests are not about rollouts.
         let at_once =
             "apiVersion: drover.dev/v1alpha1\nkind: RolloutPolicy\nmetadata: {name: default}\nspec: {waves: [{}]}\n";
         world.commit(&[("rollout.drover.yaml", at_once)]);
@@ -67,7 +66,6 @@ impl World {
         self.temp.path().join("repo")
     }
 
-    /// Starts the hub on its directory.
     pub async fn boot(&mut self) {
         let run = Run {
             timeouts: hub_server::args::Timeouts::default(),
@@ -105,7 +103,7 @@ impl World {
         self.hub.as_ref().unwrap()
     }
 
-    /// Writes files (empty content removes one) and commits them; gives the commit.
+    /// Commits the files, deleting those with empty content, and returns the commit id.
     pub fn commit(&self, files: &[(&str, &str)]) -> String {
         let repo = self.repo();
         for (path, content) in files {
@@ -141,7 +139,7 @@ impl World {
         self.admin().status(StatusRequest::default()).await.unwrap().into_inner()
     }
 
-    /// Asks for the status until it is as wanted.
+    /// Watches the status until `wanted` returns true.
     pub async fn status_until(&self, wanted: impl Fn(&StatusResponse) -> bool) -> StatusResponse {
         let mut watch = self.admin().watch(StatusRequest::default()).await.unwrap().into_inner();
         let mut last = None;
@@ -156,7 +154,7 @@ impl World {
         });
         match found.await {
             Ok(status) => status,
-            Err(_) => panic!("never as wanted; last: {last:#?}"),
+            Err(_) => panic!("timed out waiting for the status; last: {last:#?}"),
         }
     }
 
@@ -166,9 +164,9 @@ impl World {
     }
 
     pub async fn token(&self, id: &str, names: &str) -> JoinToken {
-        let ask = CreateJoinToken { names: vec![names.into()], uses: 10, ..Default::default() };
-        let answer = self.execute(id, Operator::CreateJoinToken(ask)).await.unwrap();
-        JoinToken::parse(&answer.token).unwrap()
+        let args = CreateJoinToken { names: vec![names.into()], uses: 10, ..Default::default() };
+        let response = self.execute(id, Operator::CreateJoinToken(args)).await.unwrap();
+        JoinToken::parse(&response.token).unwrap()
     }
 
     pub async fn join(&self, token: &JoinToken, cluster: &str, key: &KeyPair) -> Result<JoinResponse, Status> {
@@ -182,7 +180,7 @@ impl World {
         client.join(request).await.map(tonic::Response::into_inner)
     }
 
-    /// A spoke that joined.
+    /// Enrolls a fake spoke.
     pub async fn spoke(&self, cluster: &str) -> Spoke {
         let token = self.token(&format!("token-{cluster}"), cluster).await;
         let key = KeyPair::generate().unwrap();
@@ -203,7 +201,6 @@ impl World {
     }
 }
 
-/// A certificate signing request for a key, PEM.
 pub fn csr(key: &KeyPair) -> Vec<u8> {
     CertificateParams::default().serialize_request(key).unwrap().pem().unwrap().into_bytes()
 }
@@ -221,7 +218,7 @@ pub fn git(dir: &Path, args: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
-/// What a spoke keeps between its streams.
+/// The state that a fake spoke keeps across streams.
 pub struct Spoke {
     pub cluster: String,
     pub certificate: String,
@@ -232,13 +229,12 @@ pub struct Spoke {
     pub entries: BTreeMap<String, Entry>,
     pub reports: BTreeMap<String, Report>,
     pub bodies: BTreeMap<Digest, Vec<u8>>,
-    /// Version of the asks that it says it answers.
+    /// The live diff version sent in Hello.
     pub asks: u32,
-    /// Bytes of deltas, variants and bodies in the present stream.
+    /// Bytes of deltas, variants and bodies received on the current stream.
     pub delta_bytes: usize,
 }
 
-/// A stream of a spoke.
 pub struct Stream {
     out: mpsc::Sender<SpokeMessage>,
     messages: Streaming<HubMessage>,
@@ -265,7 +261,7 @@ impl Spoke {
         }
     }
 
-    /// Connects and says Hello.
+    /// Connects and sends Hello.
     pub async fn connect(&mut self, world: &World) -> Result<Stream, Status> {
         self.delta_bytes = 0;
         let key = self.key.serialize_pem();
@@ -274,11 +270,11 @@ impl Spoke {
         for message in to_hub::encode(&ToHub::Hello(self.hello())).unwrap() {
             out.send(message).await.unwrap();
         }
-        let answer = SyncClient::new(channel).connect(ReceiverStream::new(messages)).await?;
-        Ok(Stream { out, messages: answer.into_inner(), reader: to_spoke::Reader::default() })
+        let response = SyncClient::new(channel).connect(ReceiverStream::new(messages)).await?;
+        Ok(Stream { out, messages: response.into_inner(), reader: to_spoke::Reader::default() })
     }
 
-    /// Takes what the hub says, and does as it is told, until `done`.
+    /// Processes the hub's messages until `done` returns true.
     pub async fn follow(&mut self, stream: &mut Stream, done: impl Fn(&Self) -> bool) {
         let mut delta: Option<Delta> = None;
         while !done(self) {
@@ -330,7 +326,7 @@ impl Spoke {
         })
     }
 
-    /// Acks, and reports that all went well.
+    /// Acknowledges a delta and reports every bundle as healthy.
     async fn take(&mut self, delta: Delta, stream: &Stream) {
         self.delta_bytes += 1;
         self.fence = delta.fence.clone();
@@ -367,13 +363,12 @@ impl Spoke {
 }
 
 impl Stream {
-    pub async fn say(&self, word: &ToHub) {
-        for message in to_hub::encode(word).unwrap() {
+    pub async fn say(&self, item: &ToHub) {
+        for message in to_hub::encode(item).unwrap() {
             self.out.send(message).await.unwrap();
         }
     }
 
-    /// The next word of the hub.
     pub async fn next(&mut self) -> ToSpoke {
         self.try_next().await.expect("the stream ended")
     }
@@ -381,21 +376,21 @@ impl Stream {
     pub async fn try_next(&mut self) -> Option<ToSpoke> {
         loop {
             let message =
-                tokio::time::timeout(PATIENCE, self.messages.message()).await.expect("the hub says something");
+                tokio::time::timeout(PATIENCE, self.messages.message()).await.expect("a message from the hub");
             match self.reader.accept(message.ok()??).unwrap() {
-                Some(FromHub::Word(word)) => return Some(word),
-                Some(FromHub::Move(_)) => panic!("no Move is due"),
+                Some(FromHub::Word(item)) => return Some(item),
+                Some(FromHub::Move(_)) => panic!("unexpected Move"),
                 None => {}
             }
         }
     }
 
-    /// Waits for the word of a hub that stops, and for the end of the stream.
+    /// Waits for the Move message of a stopping hub, and for the end of the stream.
     pub async fn moved(&mut self) {
         loop {
-            let message = self.messages.message().await.unwrap().expect("the stream ended without a word");
+            let message = self.messages.message().await.unwrap().expect("the stream ended without a Move");
             if let Some(FromHub::Move(_)) = self.reader.accept(message).unwrap() {
-                assert!(self.messages.message().await.unwrap().is_none(), "nothing comes after it");
+                assert!(self.messages.message().await.unwrap().is_none(), "no message follows a Move");
                 return;
             }
         }
@@ -405,7 +400,7 @@ impl Stream {
     pub async fn refusal(&mut self) -> Refusal {
         loop {
             if let ToSpoke::Refused(reason) = self.next().await {
-                assert!(self.try_next().await.is_none(), "nothing comes after a refusal");
+                assert!(self.try_next().await.is_none(), "no message follows a refusal");
                 return reason;
             }
         }
