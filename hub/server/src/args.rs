@@ -9,7 +9,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use hub_core::source::catalog::Span;
 use proto_model::limits;
 
-use crate::hooks::Files;
+use crate::api::webhooks::Files;
 use crate::identity::Role;
 
 /// Subcommand names. `run` is the default.

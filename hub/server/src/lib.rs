@@ -1,24 +1,21 @@
 //! The hub's process: it reads Git, brings what is wanted into the log, and serves spokes and
 //! operators. Every decision lies in `hub_core`; here are the loops around it.
 
+pub mod api;
+mod app;
 pub mod args;
 pub mod backup;
-pub mod bodies;
-mod collect;
-pub mod control;
-pub mod dir;
-pub mod enroll;
-pub mod hooks;
-mod hub;
+mod fetch_limiter;
 pub mod identity;
 pub mod leader;
-pub mod log;
 pub mod metrics;
-pub mod node;
-pub mod rate;
+pub mod rate_limit;
+mod rendering;
 pub mod replicas;
-pub mod source;
-pub mod sync;
+pub mod sources;
+pub mod spokes;
+pub mod status;
+pub mod storage;
 pub mod tls;
 
-pub use hub::{Hub, Running, start, start_with};
+pub use app::{Hub, Running, start, start_with};

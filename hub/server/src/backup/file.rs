@@ -12,14 +12,14 @@ use tonic::Status;
 use tracing::info;
 
 use super::{ABOUT, AUTHORITY, AUTHORITY_KEY, About, BODIES, END, Error, FLEET, MAC_KEY, VERSION};
-use crate::collect;
-use crate::hub::Hub;
-use crate::log::State;
+use crate::app::Hub;
+use crate::storage::gc;
+use crate::storage::state_machine::State;
 
 /// Writes a backup of `state` and returns the number of bodies in it. Blocks.
 pub fn write(hub: &Hub, state: &State, out: impl Write) -> Result<usize, Error> {
     let store = hub.bodies.store();
-    let missing = collect::missing(state.fleet(), store)?;
+    let missing = gc::missing(state.fleet(), store)?;
     if !missing.is_empty() {
         missing.iter().for_each(|digest| hub.bodies.want(*digest));
         return Err(Error::Lacks(missing.len()));
@@ -41,7 +41,7 @@ pub fn write(hub: &Hub, state: &State, out: impl Write) -> Result<usize, Error> 
     archive.add(AUTHORITY_KEY, &hub.identity.keys.authority).map_err(failed)?;
     archive.add(MAC_KEY, &hub.identity.keys.mac).map_err(failed)?;
     archive.add(FLEET, &state.fleet().encode()).map_err(failed)?;
-    let needed = collect::needed(state.fleet(), store)?;
+    let needed = gc::needed(state.fleet(), store)?;
     for digest in &needed {
         // A body can be garbage collected while the backup runs. A retry uses a newer state that does not reference it.
         let (Some(kind), Some(body)) = (store.kind(digest)?, store.get(digest)?) else { return Err(Error::Lacks(1)) };

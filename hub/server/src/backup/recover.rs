@@ -9,10 +9,11 @@ use hub_store::{SealingKey, Store};
 use proto_model::limits;
 
 use super::{Back, Error, io};
-use crate::dir::{Dir, sync_dir};
 use crate::identity::{self, HubFile};
-use crate::log::Replicated;
-use crate::{collect, node};
+use crate::status;
+use crate::storage::data_dir::{Dir, sync_dir};
+use crate::storage::gc;
+use crate::storage::state_machine::Replicated;
 
 /// Makes this directory the hub's only replica, under a new id, and keeps the old log beside the new one. Safe to run
 /// again after a crash. Blocks.
@@ -28,8 +29,8 @@ pub fn recover(dir: &Dir) -> Result<Back, Error> {
             return Err(Error::Empty(dir.root().to_owned()));
         }
         let key = SealingKey::load(&dir.sealing_key()).map_err(identity::Error::from)?;
-        let lost = collect::lost(&fleet, &Store::open(&dir.bodies(), key)?)?;
-        let fleet = fleet.without(&lost).recovered(node::unix_millis());
+        let lost = gc::lost(&fleet, &Store::open(&dir.bodies(), key)?)?;
+        let fleet = fleet.without(&lost).recovered(status::unix_millis());
         remove(&next)?;
         let index = stored.index + limits::RECOVERY_ENTRIES_LEFT_OUT;
         hub_raft::found_with(&next, &fleet.encode(), (fleet.epoch, index), stored.replicas)?;

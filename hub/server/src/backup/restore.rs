@@ -10,9 +10,10 @@ use proto_model::{Digest, limits};
 use zeroize::Zeroizing;
 
 use super::{ABOUT, AUTHORITY, AUTHORITY_KEY, About, BODIES, Back, END, Error, FLEET, MAC_KEY, VERSION};
-use crate::dir::Dir;
 use crate::identity::{self, Keys};
-use crate::{collect, node};
+use crate::status;
+use crate::storage::data_dir::Dir;
+use crate::storage::gc;
 
 /// Creates the directory of a single-replica hub from a backup. Everything is durable on return; an interrupted run
 /// leaves the init marker behind. Blocks.
@@ -24,13 +25,13 @@ pub fn restore(dir: &Dir, advertise: &[String], context: Option<&Path>, backup: 
     let parts = read(backup, &store)?;
     let about = parts.about;
     let fleet = Fleet::decode(&parts.fleet)?;
-    let missing = collect::missing(&fleet, &store)?.len();
+    let missing = gc::missing(&fleet, &store)?.len();
     if fleet.hub_id != about.hub_id || missing > 0 {
         return Err(Error::Broken(format!("{missing} bodies are missing, or the hub ids do not match")));
     }
     let replicas = about.replicas.iter().filter_map(|id| u64::from_str_radix(id, 16).ok()).collect();
     let (state_unix_millis, clusters) = (fleet.at_unix_millis, fleet.clusters.len());
-    let fleet = fleet.recovered(node::unix_millis());
+    let fleet = fleet.recovered(status::unix_millis());
     let index = about.applied_index.saturating_add(limits::RECOVERY_ENTRIES_LEFT_OUT);
     hub_raft::found_with(&dir.raft(), &fleet.encode(), (fleet.epoch, index), replicas)?;
     let keys = Keys { authority: parts.authority_key, mac: parts.mac_key };

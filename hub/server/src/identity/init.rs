@@ -9,7 +9,7 @@ use super::{
     AUTHORITY_KEY, Authority, Context, DIR_VERSION, Error, HubFile, Identity, Keys, MAC_KEY, Name, Role, damaged, file,
     hosts, mac, random, random_hex,
 };
-use crate::dir::{Dir, State, sync_dir, write_durably};
+use crate::storage::data_dir::{Dir, State, sync_dir, write_durably};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Init {
@@ -27,7 +27,7 @@ pub async fn init(dir: &Dir, advertise: &[String], context: Option<&Path>, now: 
     let (authority, key) = Authority::create(&hub_id, now)?;
     // Reject an invalid host now instead of at the first start.
     authority.server(&hosts(advertise)?, now)?;
-    crate::log::found(dir).await?;
+    crate::storage::state_machine::found(dir).await?;
 
     let context = context.map_or_else(|| dir.context(), Path::to_path_buf);
     let admin = Name::Operator { role: Role::Admin, name: "admin".into() };

@@ -23,7 +23,7 @@ pub use mac::Mac;
 pub use peer::Peer;
 pub use spiffe::{Name, Role};
 
-use crate::dir::{Dir, State};
+use crate::storage::data_dir::{Dir, State};
 
 /// Purpose label for encrypting the CA key.
 const AUTHORITY_KEY: &[u8] = b"drover ca key";

@@ -4,11 +4,12 @@
 //! It runs at every replica. While another one leads, what is asked here is brought there
 //! ([`follow`]); who begins to lead begins anew, with nothing but Fleet and what its spokes said.
 
-mod defects;
-mod follow;
+mod forward;
 mod handle;
-mod lookout;
+pub(crate) mod membership;
+mod monitor;
 mod publisher;
+pub(crate) mod relay;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,18 +25,18 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::spawn_blocking;
 use tracing::{error, info, warn};
 
-use crate::bodies::Bodies;
-use crate::log::{Applied, Outcome, Raft, State};
 use crate::metrics::Metrics;
-use crate::node::{Node, unix_millis};
 use crate::replicas::Replicas;
+use crate::status::{Node, unix_millis};
+use crate::storage::body_cache::Bodies;
+use crate::storage::state_machine::{Applied, Outcome, Raft, State};
 
-pub use defects::{Defects, Noted};
+pub use crate::storage::defects::{Defects, Noted};
 pub use handle::{Done, Handle, Refused};
 pub use publisher::{Asked, Missing, Prepared, assignable};
 
 use handle::{Ask, Reports};
-use lookout::Lookout;
+use monitor::Lookout;
 use publisher::Publisher;
 
 /// Index of an entry that took effect, and what was done for operators, by request id.
@@ -205,7 +206,7 @@ impl Leader {
         let has_rollouts = self.lookout.look(fleet, &mut self.waiting, with, mono_millis);
         let left = self.waiting.mind_clocks(fleet, unix_millis(), mono_millis).unwrap_or(u64::MAX);
         // The wall clock may be set meanwhile: it is looked at again soon.
-        let soon = if has_rollouts { lookout::OFTEN } else { Duration::from_secs(limits::PLAN_AGAIN_SECS) };
+        let soon = if has_rollouts { monitor::OFTEN } else { Duration::from_secs(limits::PLAN_AGAIN_SECS) };
         self.look_again = soon.min(Duration::from_millis(left));
         self.node.see_around(self.waiting.around());
         self.metrics.rollouts(fleet);

@@ -21,12 +21,12 @@ use tokio::task::spawn_blocking;
 use tracing::{error, info};
 
 use super::Refused;
-use super::defects::{Defects, Noted};
-use crate::bodies::Bodies;
-use crate::log::State;
 use crate::metrics::Metrics;
-use crate::node::{Node, unix_millis};
-use crate::source::ROOT;
+use crate::sources::ROOT;
+use crate::status::{Node, unix_millis};
+use crate::storage::body_cache::Bodies;
+use crate::storage::defects::{Defects, Noted};
+use crate::storage::state_machine::State;
 
 /// A source's head commit, parsed and rendered. Its bodies are durable.
 #[derive(Clone)]

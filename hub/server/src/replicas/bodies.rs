@@ -19,11 +19,11 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::{debug, info, warn};
 
-use super::client::Way;
+use super::connections::Way;
 use super::{Replicas, within};
-use crate::bodies::Bodies;
-use crate::collect;
-use crate::hub::{Hub, stopping};
+use crate::app::{Hub, stopping};
+use crate::storage::body_cache::Bodies;
+use crate::storage::gc;
 
 /// Delay before resending bodies to a replica.
 const AGAIN: Duration = Duration::from_millis(limits::REPLICA_RETRY_MILLIS);
@@ -155,7 +155,7 @@ pub async fn fill(hub: Arc<Hub>) {
 pub(super) async fn lacking(hub: &Arc<Hub>) -> usize {
     let (hub, metrics) = (Arc::clone(hub), Arc::clone(&hub.metrics));
     let checked = spawn_blocking(move || {
-        let missing = collect::missing(hub.state().fleet(), hub.bodies.store());
+        let missing = gc::missing(hub.state().fleet(), hub.bodies.store());
         missing.map(|missing| {
             missing.iter().for_each(|digest| hub.bodies.want(*digest));
             missing.len()

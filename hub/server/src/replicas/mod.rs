@@ -2,14 +2,11 @@
 //!
 //! The log itself is replicated by `hub_raft`, over the same connection pool.
 
-mod admission;
-mod agree;
 mod bodies;
-mod client;
-mod memory;
-mod relay;
-mod service;
-mod tend;
+mod connections;
+mod consistency;
+mod join;
+mod status_sync;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,18 +22,18 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::log::Raft;
-use agree::Marks;
-use client::Way;
+use crate::storage::state_machine::Raft;
+use connections::Way;
+use consistency::Marks;
 
-pub use admission::{Admission, ReplicaToken, join};
-pub use agree::{Mark, agree};
+pub use crate::api::peer::{Service, only_replicas};
+pub use crate::leader::membership::tend;
+pub use crate::leader::relay::Relay;
 pub use bodies::fill;
-pub use client::Peers;
-pub use memory::listen;
-pub use relay::Relay;
-pub use service::{Service, only_replicas};
-pub use tend::tend;
+pub use connections::Peers;
+pub use consistency::{Mark, agree};
+pub use join::{Admission, ReplicaToken, join};
+pub use status_sync::listen;
 
 /// This replica's view of the replica set. Clones share their state.
 #[derive(Clone)]

@@ -209,7 +209,7 @@ async fn serve_http(
 
 /// Between one and two times `limits::SYNC_PING_SECS`, so that connections are not all pinged at once.
 fn ping_interval() -> Duration {
-    let jitter = crate::rate::jitter_millis(limits::SYNC_PING_SECS * 1000);
+    let jitter = crate::rate_limit::jitter_millis(limits::SYNC_PING_SECS * 1000);
     Duration::from_millis(limits::SYNC_PING_SECS * 1000 + jitter)
 }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use hub_git::{CHILD_ARG, Fetcher};
 use hub_server::args::Run;
-use hub_server::dir::Dir;
 use hub_server::identity::{self, Context};
+use hub_server::storage::data_dir::Dir;
 use hub_server::{Running, start_with};
 use proto_model::assign::{self, Entry, RULES};
 use proto_model::delta::{Delta, HeldEntry, Hello, Refusal, ToHub, ToSpoke, level};

@@ -1,0 +1,320 @@
+//! Serves `Status`, `Explain` and `Get`: converts the views of `hub_core::status` to protobuf messages.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hub_core::desired::{ClusterFacts, Common, Resolved, layers};
+use hub_core::source::catalog::spec::BundleSpec;
+use hub_core::source::catalog::{Catalog, Declared, Defect};
+use hub_core::source::selector::Index;
+use hub_core::state::{Cluster, Fleet, Source};
+use hub_core::status::{self, BundleView, ClusterView, Hold, Memory as _};
+use hub_raft::{Leader, Member};
+use proto_model::bind::CLUSTER;
+use proto_model::{Digest, Variables};
+use proto_wire::control as wire;
+use proto_wire::control::get_request::What;
+use tonic::Status;
+
+use crate::app::Hub;
+use crate::leader::Defects;
+use crate::sources::ROOT;
+use crate::storage::state_machine::State;
+
+pub(super) fn status(hub: &Hub, state: &State, request: &wire::StatusRequest) -> wire::StatusResponse {
+    let clusters = status::clusters(state.fleet(), &*hub.node, &request.clusters, &request.bundles);
+    wire::StatusResponse {
+        applied_index: state.index,
+        sources: sources(hub, state.fleet()),
+        clusters: clusters.into_iter().map(cluster).collect(),
+        recovery: recovery(state.fleet()),
+    }
+}
+
+fn recovery(fleet: &Fleet) -> Option<wire::Recovery> {
+    fleet.recovery.as_ref().map(|recovery| wire::Recovery {
+        since_unix_millis: recovery.at_unix_millis,
+        state_unix_millis: recovery.state_unix_millis,
+        uncounted: fleet.uncounted().count() as u64,
+    })
+}
+
+pub(super) fn explain(
+    hub: &Hub,
+    state: &State,
+    request: &wire::ExplainRequest,
+) -> Result<wire::ExplainResponse, Status> {
+    let fleet = state.fleet();
+    let bundles: Vec<String> = Some(&request.bundle).filter(|name| !name.is_empty()).into_iter().cloned().collect();
+    let only = std::slice::from_ref(&request.cluster);
+    let found = status::clusters(fleet, &*hub.node, only, &bundles).pop();
+    let (Some(view), Some(known)) = (found, fleet.clusters.get(&request.cluster)) else {
+        return Err(Status::not_found(format!(
+            "cluster {:?} not found; list clusters with `drover cluster list`",
+            request.cluster
+        )));
+    };
+    if !request.bundle.is_empty() && view.bundles.is_empty() {
+        return Err(Status::not_found(format!(
+            "cluster {} does not run bundle {:?} and is not selected by it; list bundles with `drover get \
+                 bundles`, and errors in Git with `drover get sources -o json`",
+            request.cluster, request.bundle
+        )));
+    }
+    let variables = variables(hub, fleet, &request.cluster, known, &view);
+    let notes = notes(hub, fleet, &view);
+    Ok(wire::ExplainResponse { applied_index: state.index, cluster: Some(cluster(view)), variables, notes })
+}
+
+pub(super) fn get(hub: &Hub, state: &State, request: &wire::GetRequest) -> Result<wire::GetResponse, Status> {
+    let fleet = state.fleet();
+    let mut response = wire::GetResponse { applied_index: state.index, ..Default::default() };
+    match &request.what {
+        Some(What::Clusters(_)) => {
+            let all = status::clusters(fleet, &*hub.node, &[], &[]);
+            response.clusters = all.into_iter().map(cluster).collect();
+        }
+        Some(What::Bundles(_)) => {
+            response.bundles = status::bundles(fleet, &*hub.node).into_iter().map(summary).collect();
+        }
+        Some(What::Sources(_)) => response.sources = sources(hub, fleet),
+        Some(What::Tokens(_)) => response.tokens = tokens(fleet),
+        Some(What::Audit(_)) => {
+            let lines = fleet.audit.iter().map(|line| wire::Audit {
+                unix_millis: line.at_unix_millis,
+                who: line.who.clone(),
+                what: line.what.clone(),
+                why: line.why.clone(),
+            });
+            response.audit = lines.collect();
+        }
+        Some(What::Replicas(_)) => response.replicas = replicas(hub, state),
+        Some(What::Rollouts(args)) => response.rollouts = super::rollouts::rollouts(hub, fleet, &args.bundles),
+        None => {
+            let kinds = "clusters, bundles, sources, tokens, audit or replicas";
+            return Err(Status::invalid_argument(format!("a resource type is required: {kinds}")));
+        }
+    }
+    Ok(response)
+}
+
+fn replicas(hub: &Hub, state: &State) -> Vec<wire::Replica> {
+    let (own_id, leader) = (hub.replicas.own_id(), *hub.replicas.leader().borrow());
+    let view = |member: Member| {
+        let is_own = member.id == own_id;
+        let progress = hub.node.others().heard(member.id);
+        let here = || (state.index, hub.node.attached() as u64);
+        let (applied_index, clusters) = if is_own { here() } else { progress.unwrap_or_default() };
+        wire::Replica {
+            replica: member.id,
+            address: member.address,
+            votes: member.votes,
+            leads: leader == Leader::Other(member.id) || (is_own && hub.replicas.leads()),
+            answers: is_own || progress.is_some(),
+            applied_index,
+            clusters,
+        }
+    };
+    hub.replicas.members().into_iter().map(view).collect()
+}
+
+fn cluster(view: ClusterView) -> wire::Cluster {
+    let connection = view.connection.unwrap_or_default();
+    wire::Cluster {
+        cluster: view.cluster,
+        connected: view.connected,
+        generation: view.generation,
+        bundles: view.bundles.into_iter().map(bundle).collect(),
+        labels: view.labels.into_iter().collect(),
+        hold: view.hold.map(|hold| hold.message).unwrap_or_default(),
+        seen_unix_millis: connection.seen_unix_millis,
+        version: connection.version,
+        declared: view.declared,
+        revoked: view.revoked,
+        incarnation: view.incarnation,
+        sent_delta_bytes: connection.sent_delta_bytes,
+        acked_generation: connection.acked_generation,
+        leaving: view.leaving,
+    }
+}
+
+fn bundle(view: BundleView) -> wire::Bundle {
+    let text = |digest: Option<Digest>| digest.map(|one| one.to_string()).unwrap_or_default();
+    let report = view.report.as_deref();
+    let problems = report.into_iter().flat_map(|report| &report.problems);
+    wire::Bundle {
+        bundle: view.bundle,
+        commit: view.commit.unwrap_or_default(),
+        variant: text(view.variant),
+        sync: view.sync.to_string(),
+        health: view.health.to_string(),
+        drifted: view.drifted,
+        suspended: view.suspended,
+        hold: view.hold.map(hold),
+        objects: view.objects,
+        since_unix_millis: view.since_unix_millis.unwrap_or_default(),
+        problems: problems
+            .map(|problem| wire::Problem {
+                object: problem.object.as_ref().map(ToString::to_string).unwrap_or_default(),
+                r#final: problem.is_final,
+                message: problem.message.clone(),
+            })
+            .collect(),
+        problems_more: report.map_or(0, |report| report.problems_more),
+        goal_variant: text(view.goal_variant),
+        suspensions: view.suspensions.into_iter().map(suspension).collect(),
+    }
+}
+
+fn suspension(view: status::Suspended) -> wire::Suspension {
+    wire::Suspension {
+        at_hub: view.at_hub,
+        whole_cluster: view.whole_cluster,
+        until_unix_millis: view.until_unix_millis.unwrap_or_default(),
+        by: view.by,
+        reason: view.reason,
+        message: view.message,
+    }
+}
+
+fn hold(hold: Hold) -> wire::Hold {
+    wire::Hold {
+        kind: hold.kind.as_str().into(),
+        message: hold.message,
+        since_unix_millis: hold.since_unix_millis.unwrap_or_default(),
+        objects: hold.objects,
+        objects_total: hold.objects_total,
+        until_unix_millis: hold.until_unix_millis.unwrap_or_default(),
+        by: hold.by.unwrap_or_default(),
+        wave: hold.wave.unwrap_or_default(),
+        behind: hold.behind.unwrap_or_default(),
+        slots: hold.slots.unwrap_or_default(),
+        bundle: hold.bundle.unwrap_or_default(),
+    }
+}
+
+fn summary(view: status::BundleSummary) -> wire::BundleSummary {
+    let count = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
+    wire::BundleSummary {
+        bundle: view.bundle,
+        commit: view.commit,
+        clusters: count(view.clusters),
+        current: count(view.current),
+        applied: count(view.applied),
+        healthy: count(view.healthy),
+        held: count(view.held),
+        failed: count(view.failed),
+        held_digest: view.held_digest.map(|digest| digest.0.to_vec().into()).unwrap_or_default(),
+        path: view.path,
+    }
+}
+
+fn tokens(fleet: &Fleet) -> Vec<wire::Token> {
+    let tokens = fleet.tokens.values().map(|state| {
+        let used = u32::try_from(state.used.len()).unwrap_or(u32::MAX);
+        wire::Token {
+            id: state.token.id.clone(),
+            names: state.token.names.clone(),
+            labels: state.token.labels.clone().into_iter().collect(),
+            uses_left: state.token.uses.saturating_sub(used),
+            expires_unix_millis: state.token.expires_unix_millis,
+            used,
+        }
+    });
+    tokens.collect()
+}
+
+fn sources(hub: &Hub, fleet: &Fleet) -> Vec<wire::Source> {
+    let sources = fleet.sources.iter().map(|(name, source)| {
+        let head = source.head.as_ref();
+        let found = head.and_then(|head| defects(hub, &head.defects)).unwrap_or_default();
+        wire::Source {
+            source: name.clone(),
+            commit: head.map(|head| head.commit.clone()).unwrap_or_default(),
+            defects: found.defects.into_iter().map(defect).collect(),
+            url: source.url.clone(),
+            r#ref: source.reference.clone(),
+            path: source.path.clone(),
+            error: hub.node.source_error(name).unwrap_or_default(),
+            rewind_commit: source.rewind.as_ref().map(|rewind| rewind.commit.clone()).unwrap_or_default(),
+            defects_more: found.more,
+            fetched_unix_millis: hub.node.fetched_unix_millis(name).unwrap_or_default(),
+        }
+    });
+    // Also list declared sources that could not be added to the log, with their errors.
+    let others = hub.node.source_names().into_iter().filter(|name| !fleet.sources.contains_key(name));
+    let others = others.filter_map(|source| {
+        let error = hub.node.source_error(&source)?;
+        Some(wire::Source { source, error, ..wire::Source::default() })
+    });
+    sources.chain(others).collect()
+}
+
+fn defect(defect: Defect) -> wire::Defect {
+    let Defect { file, line, message, bundle, note } = defect;
+    wire::Defect { file, line, message, bundle: bundle.unwrap_or_default(), note }
+}
+
+/// Rendering notes for the bundles in `view`, from the current heads of their sources.
+fn notes(hub: &Hub, fleet: &Fleet, view: &ClusterView) -> Vec<wire::Defect> {
+    let head = |name: &str| fleet.sources.get(name)?.head.as_ref();
+    let stored: BTreeMap<&str, Defects> =
+        fleet.sources.keys().filter_map(|name| Some((&**name, defects(hub, &head(name)?.defects)?))).collect();
+    let of_bundle = |one: &BundleView| {
+        let stored = one.bundle.split('/').next().and_then(|name| stored.get(name));
+        stored.map(|stored| stored.notes_of(&one.bundle)).unwrap_or_default().into_iter().cloned().collect::<Vec<_>>()
+    };
+    view.bundles.iter().flat_map(of_bundle).map(defect).collect()
+}
+
+fn defects(hub: &Hub, digest: &Digest) -> Option<Defects> {
+    serde_json::from_slice(&hub.bodies.get(digest)?).ok()
+}
+
+/// For each variable that the cluster's bundles use: where its value comes from, and which values it overrides.
+fn variables(hub: &Hub, fleet: &Fleet, name: &str, known: &Cluster, view: &ClusterView) -> Vec<wire::VariableOrigin> {
+    let facts = ClusterFacts { number: known.number, name: name.to_owned(), labels: known.labels() };
+    let index: Index = [(facts.number, &facts.labels)].into_iter().collect();
+    let decode = |source: &Source| Catalog::decode(&hub.bodies.get(&source.head.as_ref()?.catalog)?).ok();
+    let catalogs: BTreeMap<&str, Catalog> =
+        fleet.sources.iter().filter_map(|(name, source)| Some((&**name, decode(source)?))).collect();
+    let others = catalogs.iter().filter(|(name, _)| **name != ROOT).map(|(_, catalog)| catalog);
+    let common = Common::of(catalogs.get(ROOT).into_iter().chain(others));
+    let mut out = Vec::new();
+    for one in &view.bundles {
+        let Some(catalog) = one.bundle.split('/').next().and_then(|name| catalogs.get(name)) else {
+            continue;
+        };
+        let (Some(item), Some(bundle)) = (catalog.bundles.get(&one.bundle), fleet.bundles.get(&one.bundle)) else {
+            continue;
+        };
+        let pair = fleet.goal(bundle, known.number).or_else(|| fleet.assigned(bundle, known.number));
+        let table = pair.and_then(|pair| hub.bodies.variables(&pair.variables));
+        let layers = layers(&common, item, &index);
+        for name in bound_names(item, table.as_deref()) {
+            out.push(origin(&one.bundle, &name, layers.resolve_all(&name, &facts)));
+        }
+    }
+    out
+}
+
+/// The variables that a bundle declares, with `cluster` expanded to the keys that its objects use.
+fn bound_names(item: &Declared<BundleSpec>, table: Option<&Variables>) -> BTreeSet<String> {
+    let (own, others): (Vec<&String>, Vec<&String>) = item.spec.variables.keys().partition(|name| *name == CLUSTER);
+    let used = table.into_iter().flat_map(|table| table.0.keys());
+    let of_cluster = used.filter(|name| !own.is_empty() && name.starts_with(&format!("{CLUSTER}.")));
+    others.into_iter().chain(of_cluster).cloned().collect()
+}
+
+fn origin(bundle: &str, name: &str, all: Vec<Resolved>) -> wire::VariableOrigin {
+    let mut all = all.into_iter().map(|one| wire::VariableValue {
+        value: one.value.to_string(),
+        origin: one.place,
+        file: one.file,
+        line: one.line,
+    });
+    let first = all.next();
+    let missing = first.is_none();
+    let wire::VariableValue { value, origin, file, line } = first.unwrap_or_default();
+    let (bundle, name) = (bundle.to_owned(), name.to_owned());
+    wire::VariableOrigin { bundle, name, value, origin, file, line, missing, overridden: all.collect() }
+}

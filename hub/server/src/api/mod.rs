@@ -1,0 +1,6 @@
+//! DESCRIBE
+
+pub mod control;
+pub mod enroll;
+pub(crate) mod peer;
+pub mod webhooks;

@@ -1,0 +1,242 @@
+//! Accepts push webhooks from Git servers and fetches the matching sources without waiting for the next poll.
+//!
+//! **Invariant:** a webhook is authenticated before its payload is parsed, and only triggers a fetch. The payload is
+//! never taken as Git content, so a duplicate, late or replayed webhook costs at most one fetch, and fetches are
+//! rate-limited (`limits::HOOK_FETCH_MILLIS_MIN`).
+
+mod decide;
+mod dispatch;
+mod payload;
+mod repository;
+mod secret;
+mod tls;
+mod verify;
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use bytes::{Bytes, BytesMut};
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::{Body as _, Incoming};
+use hyper::service::service_fn;
+use hyper::{HeaderMap, Method, Request, Response, StatusCode, header};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use proto_model::limits;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tracing::{debug, info, warn};
+
+use crate::app::Hub;
+use crate::rate_limit::Rate;
+use decide::Answer;
+use verify::Proof;
+
+pub use decide::Outcome;
+pub use dispatch::brought;
+pub use tls::Files;
+pub use verify::Provider;
+
+/// The path prefix before the provider's name.
+const PREFIX: &str = "/hooks/";
+
+struct Hooks {
+    hub: Arc<Hub>,
+    rate: Rate,
+    /// Limits how many large bodies are in memory.
+    large: Arc<Semaphore>,
+    tls: Option<TlsAcceptor>,
+}
+
+/// Serves webhooks until the hub stops, and returns the bound address. Without `tls` it serves plain HTTP, for use
+/// behind a proxy.
+pub async fn serve(hub: Arc<Hub>, address: SocketAddr, tls: Option<Files>) -> anyhow::Result<SocketAddr> {
+    let listener = TcpListener::bind(address).await.with_context(|| format!("serve webhooks on {address}"))?;
+    let bound = listener.local_addr()?;
+    let tls = match tls {
+        Some(files) => {
+            let certificate = spawn_blocking(move || tls::Shown::load(files)).await.context("read a certificate")??;
+            let config = certificate.config()?;
+            let mut stop = hub.stop.clone();
+            tokio::spawn(async move {
+                tokio::select! {
+                    () = certificate.keep_fresh() => {}
+                    _ = stop.wait_for(|stop| *stop) => {}
+                }
+            });
+            Some(TlsAcceptor::from(config))
+        }
+        None => None,
+    };
+    info!(address = %bound, tls = tls.is_some(), "serving webhooks");
+    let rate = Rate::new(limits::HOOKS_PER_SEC_MAX, Instant::now());
+    let large = Arc::new(Semaphore::new(limits::HOOKS_LARGE_MAX));
+    let hooks = Hooks { hub, rate, large, tls };
+    tokio::spawn(accept(Arc::new(hooks), listener));
+    Ok(bound)
+}
+
+async fn accept(hooks: Arc<Hooks>, listener: TcpListener) {
+    let permits = Arc::new(Semaphore::new(limits::HOOK_CONNECTIONS_MAX));
+    let mut stop = hooks.hub.stop.clone();
+    loop {
+        let accepted = tokio::select! {
+            accepted = listener.accept() => accepted,
+            _ = stop.wait_for(|stop| *stop) => return,
+        };
+        let socket = match accepted {
+            Ok((socket, _)) => socket,
+            Err(error) => {
+                // Probably out of file descriptors; wait for open connections to close.
+                warn!(%error, "cannot accept a webhook connection");
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                continue;
+            }
+        };
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
+            hooks.count(None, Outcome::TooMany);
+            continue;
+        };
+        let hooks = Arc::clone(&hooks);
+        tokio::spawn(async move {
+            let limit = Duration::from_secs(limits::HOOK_SECS_MAX);
+            if timeout(limit, connection(hooks, socket)).await.is_err() {
+                debug!("webhook connection timed out");
+            }
+            drop(permit);
+        });
+    }
+}
+
+async fn connection(hooks: Arc<Hooks>, socket: TcpStream) {
+    match hooks.tls.clone() {
+        Some(acceptor) => match acceptor.accept(socket).await {
+            Ok(stream) => http(hooks, stream).await,
+            Err(error) => debug!(%error, "webhook TLS handshake failed"),
+        },
+        None => http(hooks, socket).await,
+    }
+}
+
+async fn http(hooks: Arc<Hooks>, stream: impl AsyncRead + AsyncWrite + Unpin) {
+    let service = service_fn(move |request| {
+        let hooks = Arc::clone(&hooks);
+        async move { Ok::<_, Infallible>(respond(&hooks.answer(request).await)) }
+    });
+    let mut http = hyper::server::conn::http1::Builder::new();
+    http.timer(TokioTimer::new())
+        .header_read_timeout(Duration::from_secs(limits::HOOK_HEADER_SECS_MAX))
+        .max_buf_size(limits::HOOK_HEADER_BYTES_MAX)
+        .keep_alive(false);
+    if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
+        debug!(%error, "webhook connection failed");
+    }
+}
+
+fn respond(answer: &Answer) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::new(Bytes::from(answer.text())));
+    *response.status_mut() = answer.status;
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, header::HeaderValue::from_static("application/json"));
+    match answer.status {
+        StatusCode::METHOD_NOT_ALLOWED => {
+            headers.insert(header::ALLOW, header::HeaderValue::from_static("POST"));
+        }
+        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
+            headers.insert(header::RETRY_AFTER, header::HeaderValue::from_static("1"));
+        }
+        _ => {}
+    }
+    response
+}
+
+impl Hooks {
+    async fn answer(&self, request: Request<Incoming>) -> Answer {
+        let provider = request.uri().path().strip_prefix(PREFIX).and_then(Provider::of);
+        let answer = match provider {
+            Some(provider) => self.hook(provider, request).await.unwrap_or_else(|refusal| refusal),
+            None => {
+                let message = "unknown path; use /hooks/github, /hooks/gitlab or /hooks/gitea";
+                Answer::new(StatusCode::NOT_FOUND, Outcome::Invalid, message)
+            }
+        };
+        self.count(provider, answer.outcome);
+        debug!(?provider, outcome = answer.outcome.name(), "received a webhook");
+        answer
+    }
+
+    fn count(&self, provider: Option<Provider>, outcome: Outcome) {
+        self.hub.metrics.hook(provider.map_or("none", Provider::name), outcome.name());
+    }
+
+    /// `Err` is the response to a request that was rejected before verification.
+    async fn hook(&self, provider: Provider, request: Request<Incoming>) -> Result<Answer, Answer> {
+        if request.method() != Method::POST {
+            let message = "webhooks must use POST";
+            return Err(Answer::new(StatusCode::METHOD_NOT_ALLOWED, Outcome::Invalid, message));
+        }
+        if is_form(request.headers()) {
+            let message = "form-encoded bodies are not supported; set the webhook's content type to application/json";
+            return Err(Answer::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, Outcome::Invalid, message));
+        }
+        // Do not read the body of a request without a signature header.
+        if Proof::of(provider, request.headers()).is_none() {
+            return Err(Answer::refused());
+        }
+        // Only requests with a signature count against the rate limit, so that junk traffic does not block real
+        // webhooks.
+        if !self.rate.take(Instant::now()) {
+            let message = "too many webhooks; try again";
+            return Err(Answer::new(StatusCode::TOO_MANY_REQUESTS, Outcome::TooMany, message));
+        }
+        let (head, body) = request.into_parts();
+        let limit = Duration::from_secs(limits::HOOK_BODY_SECS_MAX);
+        let (body, permits) = timeout(limit, self.read(body)).await.map_err(|_| {
+            let message = format!("the body did not arrive within {} seconds", limits::HOOK_BODY_SECS_MAX);
+            Answer::new(StatusCode::REQUEST_TIMEOUT, Outcome::TooSlow, message)
+        })??;
+        if self.hub.replicas.leads() {
+            return Ok(dispatch::look(&self.hub, provider, head.headers, body.freeze(), permits).await);
+        }
+        Ok(dispatch::ask(&self.hub, provider, &head.headers, body.freeze()).await)
+    }
+
+    /// Reads the body. A large one comes with its memory permit.
+    async fn read(&self, mut body: Incoming) -> Result<(BytesMut, Option<OwnedSemaphorePermit>), Answer> {
+        let too_large = || {
+            let message = format!("the body is larger than {} bytes", limits::HOOK_BYTES_MAX);
+            Answer::new(StatusCode::PAYLOAD_TOO_LARGE, Outcome::TooLarge, message)
+        };
+        if body.size_hint().lower() > limits::HOOK_BYTES_MAX as u64 {
+            return Err(too_large());
+        }
+        let (mut read, mut permits) = (BytesMut::new(), None);
+        while let Some(frame) = body.frame().await {
+            let frame =
+                frame.map_err(|_| Answer::new(StatusCode::BAD_REQUEST, Outcome::Invalid, "the body is truncated"))?;
+            let Some(data) = frame.data_ref() else { continue };
+            if read.len() + data.len() > limits::HOOK_BYTES_MAX {
+                return Err(too_large());
+            }
+            read.extend_from_slice(data);
+            if read.len() > limits::HOOK_SMALL_BYTES_MAX && permits.is_none() {
+                permits = Some(Arc::clone(&self.large).try_acquire_owned().map_err(|_| {
+                    let message = "too many large webhooks are in progress; try again";
+                    Answer::new(StatusCode::SERVICE_UNAVAILABLE, Outcome::TooMany, message)
+                })?);
+            }
+        }
+        Ok((read, permits))
+    }
+}
+
+fn is_form(headers: &HeaderMap) -> bool {
+    let kind = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    kind.is_some_and(|kind| kind.to_ascii_lowercase().starts_with("application/x-www-form-urlencoded"))
+}

@@ -1,0 +1,144 @@
+//! Samples the planner inputs that are not in the log: cluster connectivity, clocks and maintenance windows.
+//!
+//! The leader shares the result with the other replicas, so that each of them can explain why a cluster is waiting.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hub_core::leader::liveness::{Contact, Hearing};
+use hub_core::leader::proposals::Waiting;
+use hub_core::planner;
+use hub_core::source::catalog::Catalog;
+use hub_core::state::{Bundle, Fleet};
+use hub_core::status::Memory as _;
+use proto_model::{Digest, limits};
+use tracing::{info, warn};
+
+use crate::replicas::Replicas;
+use crate::status::{Node, unix_millis};
+use crate::storage::body_cache::Bodies;
+
+/// The sampling interval while a rollout is active.
+pub(super) const OFTEN: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct Lookout {
+    hearing: Hearing,
+    looked: Option<Instant>,
+    catalogs: BTreeMap<Digest, Arc<Catalog>>,
+    /// Bundles without an active rollout. An entry is valid as long as the bundle is the same `Arc`.
+    quiet: BTreeMap<String, Arc<Bundle>>,
+    was_impaired: bool,
+    was_apart: bool,
+}
+
+impl Lookout {
+    /// Takes a sample if one is due. Returns whether any rollout is active.
+    pub(super) fn look(
+        &mut self,
+        fleet: &Fleet,
+        queue: &mut Waiting,
+        (node, replicas, bodies): (&Node, &Replicas, &Bodies),
+        now_mono_millis: u64,
+    ) -> bool {
+        if !self.has_news(fleet) {
+            self.looked = None;
+            return false;
+        }
+        if self.looked.is_some_and(|at| at.elapsed() < OFTEN) {
+            return true;
+        }
+        self.looked = Some(Instant::now());
+        let rollouts = fleet.bundles.values().filter_map(|bundle| bundle.rollout.as_ref());
+        let explained = rollouts.flat_map(|rollout| rollout.late.keys().copied());
+        let now = unix_millis();
+        let contacts = fleet.clusters.iter().map(|(name, known)| {
+            let contact = match node.connection(name) {
+                _ if known.key.is_none() => Contact::Never,
+                Some(one) if one.connected => Contact::Here,
+                Some(one) => Contact::Lost(Some(now.saturating_sub(one.seen_unix_millis))),
+                None => Contact::Lost(None),
+            };
+            (known.number, contact)
+        });
+        let is_replica_lost = replicas.others().iter().any(|member| node.others().heard(member.id).is_none());
+        let liveness = self.hearing.listen(contacts, explained, is_replica_lost, now_mono_millis);
+        self.say_impaired(liveness.is_impaired, liveness.away.len());
+        // A clock that is behind the log or far from the other replicas' clocks cannot be trusted.
+        let max_skew = limits::CLOCKS_APART_SECS_MAX * 1_000;
+        let is_skewed = fleet.at_unix_millis > now + max_skew || node.others().clocks_apart_millis() > max_skew;
+        self.say_apart(is_skewed);
+        let minute = (!is_skewed).then_some(now / 60_000);
+        self.read(fleet, bodies);
+        let maintenance = planner::maintenance(fleet, self.catalogs.values().map(|catalog| &**catalog));
+        queue.look_around(fleet, liveness, Arc::new(maintenance), minute);
+        true
+    }
+
+    /// Whether a sample could affect any rollout. Runs for every entry, so it examines only bundles that changed.
+    fn has_news(&mut self, fleet: &Fleet) -> bool {
+        self.quiet.retain(|name, _| fleet.bundles.contains_key(name));
+        fleet.bundles.iter().any(|(name, bundle)| {
+            if self.quiet.get(name).is_some_and(|known| Arc::ptr_eq(known, bundle)) {
+                return false;
+            }
+            let has_news = bundle.has_news();
+            if !has_news {
+                self.quiet.insert(name.clone(), Arc::clone(bundle));
+            }
+            has_news
+        })
+    }
+
+    /// Loads the current catalogs from the body store, which works while Git is unreachable.
+    fn read(&mut self, fleet: &Fleet, bodies: &Bodies) {
+        let heads = || fleet.sources.values().filter_map(|source| Some(source.head.as_ref()?.catalog));
+        self.catalogs.retain(|digest, _| heads().any(|head| head == *digest));
+        for digest in heads().filter(|digest| !self.catalogs.contains_key(digest)).collect::<Vec<_>>() {
+            let catalog = bodies.get(&digest).and_then(|body| Catalog::decode(&body).ok());
+            self.catalogs.extend(catalog.map(|catalog| (digest, Arc::new(catalog))));
+        }
+    }
+
+    fn say_impaired(&mut self, is_impaired: bool, away: u64) {
+        if std::mem::replace(&mut self.was_impaired, is_impaired) == is_impaired {
+            return;
+        }
+        if is_impaired {
+            warn!(away, "many clusters disconnected at once, so the fault may be at the hub; rollouts are paused");
+        } else {
+            info!(away, "rollouts resumed; disconnected clusters are treated as offline again");
+        }
+    }
+
+    fn say_apart(&mut self, is_skewed: bool) {
+        if !std::mem::replace(&mut self.was_apart, is_skewed) && is_skewed {
+            warn!("clock skew between hub replicas: maintenance windows count as closed until they agree; check NTP");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hub_core::source::catalog::spec::RolloutPolicySpec;
+    use hub_core::state::rollout::{Rollout, State};
+
+    use super::*;
+
+    #[test]
+    fn rechecks_bundle_after_it_changes() {
+        let rollout = |state| Rollout {
+            state,
+            ..Rollout::new(1, Digest::default(), Digest::default(), RolloutPolicySpec::built_in())
+        };
+        let bundle = |state| Arc::new(Bundle { rollout: Some(Arc::new(rollout(state))), ..Bundle::new() });
+        let (mut fleet, mut lookout) = (Fleet::new("h"), Lookout::default());
+        fleet.bundles.insert("main/web".into(), bundle(State::Done));
+        assert!(!lookout.has_news(&fleet) && !lookout.has_news(&fleet));
+        fleet.bundles.insert("main/web".into(), bundle(State::Running));
+        assert!(lookout.has_news(&fleet));
+        fleet.bundles.remove("main/web");
+        assert!(!lookout.has_news(&fleet) && lookout.quiet.is_empty());
+    }
+}

@@ -1,0 +1,191 @@
+//! Forwards a follower's commands and reports to the leader.
+//!
+//! **Invariant:** a report is resent until this replica's own Fleet reflects it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hub_core::leader::proposals::is_news;
+use hub_core::state::SessionId;
+use hub_core::state::command::{Command, Entry};
+use proto_model::delta::ToHub;
+use proto_model::{Report, limits};
+use proto_wire::peer::command_response::Outcome;
+use proto_wire::peer::{ClusterReport, CommandRequest, ReportRequest, Session};
+use proto_wire::to_hub;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tonic::Status;
+use tracing::debug;
+
+use crate::leader::{Done, Refused};
+use crate::replicas::{Replicas, within};
+use crate::storage::state_machine::{Applied, State};
+
+/// A cluster and a bundle.
+type Pair = (String, String);
+
+struct Unseen {
+    session: SessionId,
+    report: Arc<Report>,
+    sent: Option<(Instant, u64)>,
+}
+
+impl Unseen {
+    fn is_due(&self, to: u64) -> bool {
+        let interval = Duration::from_secs(limits::RELAY_AGAIN_SECS);
+        self.sent.is_none_or(|(at, leader)| leader != to || at.elapsed() >= interval)
+    }
+}
+
+pub struct Relay {
+    replicas: Replicas,
+    applied: watch::Receiver<Applied>,
+    /// Reports that this replica's Fleet does not reflect yet.
+    unseen: BTreeMap<Pair, Unseen>,
+    /// The log index at which all reports were last compared with Fleet.
+    looked_at: u64,
+}
+
+impl Relay {
+    #[must_use]
+    pub fn new(replicas: Replicas, applied: watch::Receiver<Applied>) -> Self {
+        Self { replicas, applied, unseen: BTreeMap::new(), looked_at: 0 }
+    }
+
+    /// Forwards a command and waits until this replica has applied it. After `NoLeader` the result is unknown, and the
+    /// caller may retry.
+    pub fn command(&self, to: u64, command: Command) -> impl Future<Output = Result<Done, Refused>> + use<> {
+        let (replicas, mut applied) = (self.replicas.clone(), self.applied.clone());
+        async move {
+            let forward = async {
+                let done = replicas.command(to, command).await?;
+                let applied_here = applied.wait_for(|now| now.index >= done.index).await;
+                applied_here.map(|_| done).map_err(|_| Refused::Stopped)
+            };
+            let limit = Duration::from_secs(limits::RELAY_SECS_MAX);
+            timeout(limit, forward).await.unwrap_or(Err(Refused::Leaderless))
+        }
+    }
+
+    /// Queues reports for forwarding.
+    pub fn take(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
+        for (cluster, session, report) in reports {
+            self.unseen.insert((cluster, report.bundle.clone()), Unseen { session, report, sent: None });
+        }
+    }
+
+    /// Requeues reports that Fleet does not reflect. An older report may have reached the leader after a newer one.
+    pub fn look_again(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
+        let state = State::of(&self.applied.borrow());
+        if std::mem::replace(&mut self.looked_at, state.index) == state.index {
+            return;
+        }
+        for (cluster, session, report) in reports {
+            if is_news(state.fleet(), &cluster, session, &report) {
+                let pair = (cluster, report.bundle.clone());
+                self.unseen.entry(pair).or_insert(Unseen { session, report, sent: None });
+            }
+        }
+    }
+
+    /// Called when this replica becomes the leader and no longer forwards.
+    pub fn end(&self) {
+        self.is_heard(true);
+    }
+
+    fn is_heard(&self, is_heard: bool) {
+        self.replicas.is_heard.send_if_modified(|before| std::mem::replace(before, is_heard) != is_heard);
+    }
+
+    /// Sends the reports that are due, after dropping those that Fleet already reflects or does not need.
+    pub async fn report(&mut self, to: u64) {
+        let state = State::of(&self.applied.borrow());
+        self.unseen.retain(|(cluster, _), one| is_news(state.fleet(), cluster, one.session, &one.report));
+        let due = self.unseen.iter().filter(|(_, one)| one.is_due(to));
+        let due: Vec<Pair> = due.map(|(pair, _)| pair.clone()).collect();
+        for part in due.chunks(limits::RELAYED_REPORTS_MAX) {
+            let reports = part.iter().filter_map(|pair| {
+                let one = self.unseen.get(pair)?;
+                encode(&pair.0, one.session, &one.report, 0)
+            });
+            let request = ReportRequest { reports: reports.collect() };
+            if let Err(status) = self.replicas.report(to, request).await {
+                debug!(reason = status.message(), "cannot forward reports to the leader; will retry");
+                return self.is_heard(false);
+            }
+            self.is_heard(true);
+            for pair in part {
+                if let Some(one) = self.unseen.get_mut(pair) {
+                    one.sent = Some((Instant::now(), to));
+                }
+            }
+        }
+        if self.unseen.is_empty() {
+            self.is_heard(true);
+        }
+    }
+}
+
+impl Replicas {
+    async fn command(&self, to: u64, command: Command) -> Result<Done, Refused> {
+        let entry = Entry { parent: 0, at_unix_millis: 0, commands: vec![command] }.encode();
+        let mut client = self.client(to).map_err(|_| Refused::Leaderless)?;
+        let response = client.command(CommandRequest { entry: entry.into() }).await;
+        match response.map(|response| response.into_inner().outcome) {
+            Ok(Some(Outcome::Done(done))) => Ok(Done { index: done.applied_index, message: done.message }),
+            Ok(Some(Outcome::Refused(reason))) => Err(Refused::Because(reason)),
+            Ok(None) | Err(_) => Err(Refused::Leaderless),
+        }
+    }
+
+    async fn report(&self, to: u64, request: ReportRequest) -> Result<(), Status> {
+        let mut client = self.client(to)?;
+        within(client.report(request)).await.map(drop)
+    }
+}
+
+/// Encodes a report as sync protocol messages. `None` if it is too large, which a stream would already have rejected.
+pub(super) fn encode(
+    cluster: &str,
+    session: SessionId,
+    report: &Report,
+    since_unix_millis: u64,
+) -> Option<ClusterReport> {
+    use prost::Message as _;
+    let messages = to_hub::encode(&ToHub::Report(report.clone())).ok()?;
+    let messages = messages.iter().map(|message| message.encode_to_vec().into()).collect();
+    Some(ClusterReport {
+        cluster: cluster.to_owned(),
+        messages,
+        since_unix_millis,
+        session: Some(self::session(session)),
+    })
+}
+
+pub(super) fn session(id: SessionId) -> Session {
+    Session { incarnation: id.incarnation, number: id.number }
+}
+
+pub(super) fn session_id(session: Session) -> SessionId {
+    SessionId { incarnation: session.incarnation, number: session.number }
+}
+
+/// The inverse of [`encode`]. Replicas of the previous version send no session.
+pub(super) fn decode(report: &ClusterReport) -> Result<(Option<SessionId>, Report), Status> {
+    use prost::Message as _;
+    let bad =
+        |what: String| Status::invalid_argument(format!("invalid report from cluster {}: {what}", report.cluster));
+    let mut reader = to_hub::Reader::default();
+    for message in &report.messages {
+        let message =
+            proto_wire::sync::SpokeMessage::decode(message.clone()).map_err(|error| bad(error.to_string()))?;
+        match reader.accept(message).map_err(|error| bad(error.to_string()))? {
+            Some(ToHub::Report(decoded)) => return Ok((report.session.map(session_id), decoded)),
+            Some(_) => return Err(bad("unexpected message type".into())),
+            None => {}
+        }
+    }
+    Err(bad("the report is truncated".into()))
+}

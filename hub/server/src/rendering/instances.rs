@@ -1,0 +1,67 @@
+//! Renders charts with generated values per cluster, keeping the values that each cluster already has.
+
+use std::collections::BTreeMap;
+
+use hub_core::desired::{ClusterFacts, Combination, Instance, RenderInput, Renderings};
+use hub_core::state::Fleet;
+use proto_model::{Digest, Object};
+
+use crate::storage::body_cache::Bodies;
+
+/// The per-cluster inputs of the templates that have been rendered.
+pub(super) fn inputs(
+    combinations: &[Combination],
+    clusters: &[ClusterFacts],
+    renderings: &Renderings,
+) -> Vec<RenderInput> {
+    let mut inputs = Vec::new();
+    for combination in combinations {
+        let Some(template) = renderings.template(&combination.input) else { continue };
+        let selected = clusters.iter().filter(|cluster| combination.clusters.contains(cluster.number));
+        inputs.extend(selected.map(|cluster| combination.input.for_cluster(&cluster.name, template)));
+    }
+    inputs
+}
+
+/// The last variant rendered for each bundle and cluster. It may not be in the log yet when the next commit arrives.
+#[derive(Default)]
+pub(super) struct Latest(BTreeMap<(String, String), Digest>);
+
+impl Latest {
+    pub(super) fn note(&mut self, input: &RenderInput, variant: Digest) {
+        if let Some(instance) = &input.instance {
+            self.0.insert((input.bundle.clone(), instance.cluster.clone()), variant);
+        }
+    }
+
+    /// Sets [`Instance::previous`]: the newest goal first, then the running variant, also of bundles that this one replaces.
+    pub(super) fn set_previous(&self, input: &mut RenderInput, fleet: &Fleet, bodies: &Bodies) {
+        let Some(instance) = &mut input.instance else { return };
+        let number = fleet.clusters.get(&instance.cluster).map(|cluster| cluster.number);
+        let bundles =
+            [&input.bundle].into_iter().chain(&input.settings.replaces).filter_map(|name| fleet.bundles.get(name));
+        let columns = bundles.flat_map(|bundle| [bundle.wanted().0, &bundle.assigned]);
+        let pairs = columns.filter_map(|column| fleet.pair_of(column.get(&number?).copied()));
+        let stored = pairs.filter(|pair| !fleet.lost.contains_key(pair)).map(|pair| pair.variant);
+        let latest = self.0.get(&(input.bundle.clone(), instance.cluster.clone())).copied();
+        // It may have been garbage collected if it never became a goal.
+        let latest = latest.filter(|variant| bodies.store().has(variant).unwrap_or(false));
+        instance.previous = latest.into_iter().chain(stored).collect();
+        instance.previous.dedup();
+    }
+}
+
+/// The objects of the template and of the previous variants; `None` while a body is missing on this replica. Rendering without it
+/// would change the cluster's passwords.
+pub(super) fn load(instance: &Instance, bodies: &Bodies) -> Option<(Vec<Object>, Vec<Object>)> {
+    let objects = |digests: &[Digest]| -> Option<Vec<Object>> {
+        digests.iter().map(|digest| Some(Object { digest: *digest, body: bodies.get(digest)? })).collect()
+    };
+    let template = bodies.variant(&instance.template)?.objects;
+    let mut previous = Vec::new();
+    for variant in &instance.previous {
+        // An object that is identical in the template contains no generated value.
+        previous.extend(bodies.variant(variant)?.objects.into_iter().filter(|digest| !template.contains(digest)));
+    }
+    Some((objects(&template)?, objects(&previous)?))
+}

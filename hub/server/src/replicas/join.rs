@@ -1,0 +1,155 @@
+//! Joins a new replica to a hub, by exchanging a replica token for the hub's keys.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use hub_core::state::Fleet;
+use hub_core::state::command::Command;
+use hub_store::SealingKey;
+use proto_model::token::is_address;
+use proto_model::{Digest, limits};
+use proto_wire::SERVER_NAME;
+use proto_wire::peer::admission_client::AdmissionClient;
+use proto_wire::peer::{JoinRequest, JoinResponse, admission_server};
+use serde::{Deserialize, Serialize};
+use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
+use tonic::{Request, Response, Status};
+use tracing::info;
+
+use super::bodies::Id;
+use crate::app::Hub;
+use crate::identity::{self, Error, Keys};
+use crate::leader::Refused;
+use crate::storage::data_dir::Dir;
+
+const PREFIX: &str = "drvr1.";
+
+/// Everything a new replica needs to join. Encoded as `drvr1.` followed by base64url JSON.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ReplicaToken {
+    /// Addresses of the existing replicas, as `HOST:PORT`.
+    pub addresses: Vec<String>,
+    /// The only CA certificate to trust, in PEM.
+    pub ca: String,
+    pub id: String,
+    pub secret: String,
+}
+
+impl ReplicaToken {
+    #[must_use]
+    pub fn encode(&self) -> String {
+        // Serializing to memory cannot fail, and an empty result would be rejected on parsing.
+        format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).unwrap_or_default()))
+    }
+
+    /// Ignores surrounding whitespace.
+    pub fn parse(text: &str) -> Result<Self, Error> {
+        let body = text.trim().strip_prefix(PREFIX).filter(|body| body.len() <= limits::JOIN_TOKEN_BYTES_MAX);
+        let json = body.and_then(|body| URL_SAFE_NO_PAD.decode(body).ok());
+        let token: Option<Self> = json.and_then(|json| serde_json::from_slice(&json).ok());
+        let is_valid = |token: &Self| !token.addresses.is_empty() && token.addresses.iter().all(|one| is_address(one));
+        token.filter(is_valid).ok_or(Error::BadToken)
+    }
+}
+
+#[derive(Clone)]
+pub struct Admission {
+    hub: Arc<Hub>,
+}
+
+impl Admission {
+    #[must_use]
+    pub fn new(hub: Arc<Hub>) -> Self {
+        Self { hub }
+    }
+}
+
+#[tonic::async_trait]
+impl admission_server::Admission for Admission {
+    async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
+        if !self.hub.enrolments.take(Instant::now()) {
+            return Err(Status::resource_exhausted("many join at once; try again in a moment"));
+        }
+        let JoinRequest { token_id, secret, replica, address } = request.into_inner();
+        let secret = Digest::of(secret.as_bytes());
+        let is_known = |fleet: &Fleet| fleet.replica_tokens.get(&token_id).is_some_and(|known| known.secret == secret);
+        // An unknown token and a wrong secret get the same error, so that token ids cannot be probed.
+        if !self.hub.confirms(is_known).await? {
+            return Err(Status::permission_denied(
+                "the replica token is unknown or expired; create a new one with `drover hub add`",
+            ));
+        }
+        if !is_address(&address) || replica == 0 {
+            return Err(Status::invalid_argument("a joining replica needs a non-zero id and a HOST:PORT address"));
+        }
+        let command = Command::JoinReplica { token: token_id, replica };
+        self.hub.leader.command(command).await.map_err(|refused| match refused {
+            Refused::Because(reason) => Status::failed_precondition(reason),
+            other => Status::unavailable(other.to_string()),
+        })?;
+        self.hub.replicas.change(replica, Some(&address)).await?;
+        info!(replica = %Id(replica), address, "a replica joined the hub");
+        let identity = &self.hub.identity;
+        Ok(Response::new(JoinResponse {
+            hub_id: identity.hub.hub_id.clone(),
+            roots: identity.authority.roots_pem().as_bytes().to_vec().into(),
+            authority_key: identity.keys.authority.to_vec().into(),
+            mac_key: identity.keys.mac.to_vec().into(),
+        }))
+    }
+}
+
+/// Creates the data directory of a joining replica and returns the hub id. After an interruption, remove the directory
+/// and use a new token.
+pub async fn join(dir: &Dir, advertise: &[String], token: &ReplicaToken) -> Result<String, Error> {
+    let address = identity::begin(dir, advertise)?;
+    let replica = crate::storage::state_machine::join(dir).await?;
+    let request = JoinRequest { token_id: token.id.clone(), secret: token.secret.clone(), replica, address };
+    let mut reasons = Vec::new();
+    for address in &token.addresses {
+        match ask(address, token, request.clone()).await {
+            Ok(response) => {
+                let JoinResponse { hub_id, roots, authority_key, mac_key } = response;
+                let keys = Keys { authority: authority_key.to_vec().into(), mac: mac_key.to_vec().into() };
+                identity::finish(dir, &hub_id, advertise, &roots, &keys, &SealingKey::create(&dir.sealing_key())?)?;
+                return Ok(hub_id);
+            }
+            Err(status) => reasons.push(format!("{address}: {}", status.message())),
+        }
+    }
+    Err(Error::NotAdmitted(reasons.join("; ")))
+}
+
+async fn ask(address: &str, token: &ReplicaToken, request: JoinRequest) -> Result<JoinResponse, Status> {
+    let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&token.ca)).domain_name(SERVER_NAME);
+    let unreachable = |error: tonic::transport::Error| Status::unavailable(error.to_string());
+    let endpoint = Endpoint::from_shared(format!("https://{address}")).and_then(|one| one.tls_config(tls));
+    let limit = std::time::Duration::from_secs(limits::RELAY_SECS_MAX);
+    let channel = endpoint.map_err(unreachable)?.connect_timeout(limit).connect().await.map_err(unreachable)?;
+    super::within(AdmissionClient::new(channel).join(request)).await.map(Response::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::*;
+
+    #[test]
+    fn token_round_trips_and_rejects_damage() {
+        let token = ReplicaToken {
+            addresses: vec!["hub-1:7443".into()],
+            ca: "PEM".into(),
+            id: "t".into(),
+            secret: "swordfish".into(),
+        };
+        let text = token.encode();
+        assert_eq!(ReplicaToken::parse(&format!(" {text}\n")).unwrap().id, "t");
+        assert!(ReplicaToken::parse(&text[..text.len() - 5]).is_err() && ReplicaToken::parse("drv1.x").is_err());
+        let without_port = ReplicaToken { addresses: vec!["hub-1".into()], ..token };
+        assert!(ReplicaToken::parse(&without_port.encode()).is_err());
+    }
+}

@@ -1,0 +1,316 @@
+//! Prepares a commit for publishing: reads, parses and renders it, and stores the bodies.
+//!
+//! Renderings recorded in the log by any leader are reused. A source's permissions are enforced only in `hub_core`,
+//! when the catalog is parsed and when goals are computed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Instant;
+
+use hub_core::desired::{
+    self, ClusterFacts, Clusters, Combination, Common, Recipe, RenderInput, Renderings, Rules, Tools, Turns,
+};
+use hub_core::source::catalog::{self, Catalog, Defect};
+use hub_core::source::selector::Index;
+use hub_core::source::tree::{Snapshot, is_declaration};
+use hub_core::state::Fleet;
+use hub_store::Kind;
+use proto_model::{Digest, limits};
+use tokio::task::spawn_blocking;
+
+use super::{Spec, panicked};
+use crate::app::Hub;
+use crate::leader::{Prepared, assignable};
+use crate::rendering::batch::first_within;
+use crate::rendering::results::{Renders, sizes};
+use crate::storage::body_cache::Bodies;
+
+/// Keeps caches and results from one commit of a source to the next.
+pub(super) struct Preparer {
+    hub: Arc<Hub>,
+    spec: Spec,
+    mirror: PathBuf,
+    /// The previous catalog. A defective declaration keeps its last valid form.
+    last: Option<Arc<Catalog>>,
+    cache: catalog::Cache,
+    renders: Renders,
+    /// The commit prepared last.
+    head: Option<Head>,
+}
+
+struct Head {
+    prepared: Arc<Prepared>,
+    /// Its file list, without content.
+    snapshot: Snapshot,
+    /// Its defects, except those from rendering.
+    defects: Vec<Defect>,
+    /// The render inputs that its clusters need, each with its bundle.
+    inputs: Vec<(Digest, String)>,
+}
+
+impl Preparer {
+    pub(super) fn new(hub: Arc<Hub>, spec: Spec, mirror: PathBuf) -> Self {
+        let renders = Renders::new(Arc::clone(&hub), spec.name.clone(), mirror.clone());
+        Self { hub, spec, mirror, last: None, cache: catalog::Cache::default(), renders, head: None }
+    }
+
+    pub(super) fn mirror(&self) -> &Path {
+        &self.mirror
+    }
+
+    /// When the next failed rendering is due for a retry.
+    pub(super) fn due(&self) -> Option<Instant> {
+        self.renders.due()
+    }
+
+    pub(super) fn is_at(&self, commit: &str) -> bool {
+        self.head.as_ref().is_some_and(|head| head.prepared.commit == commit)
+    }
+
+    /// The number of the commit's renderings that are still running.
+    pub(super) fn under_way(&self) -> usize {
+        self.head.iter().flat_map(|head| &head.inputs).filter(|(input, _)| self.renders.is_under_way(input)).count()
+    }
+
+    /// Resolves when there are finished renderings that have not been submitted.
+    pub(super) async fn came(&mut self) {
+        match self.head {
+            Some(_) => self.renders.came().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Prepares a commit from the mirror. Its bodies are durable on return.
+    pub(super) async fn prepare(&mut self, commit: &str) -> Result<Arc<Prepared>, String> {
+        let state = self.hub.state();
+        if self.last.is_none() {
+            self.last = last_good(state.fleet(), &self.spec.name, &self.hub.bodies).map(Arc::new);
+        }
+        let tree = hub_git::read(&self.mirror, commit, &self.spec.path, |path, _| is_declaration(path));
+        let tree = tree.await.map_err(|error| error.to_string())?;
+        let (mut snapshot, parsed) = self.parse(tree.snapshot).await?;
+        let catalog = Arc::new(parsed.catalog);
+        let wanted = self.wanted(&catalog, &mut snapshot).await?;
+        // Each render batch loads the files it needs.
+        empty(&mut snapshot);
+        let tools = self.tools().await?;
+        let clusters = expected(state.fleet(), &catalog);
+        let combinations = combinations(&catalog, &wanted.recipes, &clusters, &tools);
+        let inputs: Vec<RenderInput> = combinations.iter().map(|one| one.input.clone()).collect();
+        // Store first: this can fail, and the previous commit's renderings are cancelled below.
+        let catalog_digest = self.store_catalog(&catalog).await?;
+        let mut current: BTreeSet<Digest> = inputs.iter().map(|input| input.digest).collect();
+        let before = self.head.as_ref().map(|head| &*head.prepared);
+        // A commit that leaves a template unchanged must not cancel the renderings of its clusters.
+        let unchanged = before
+            .iter()
+            .flat_map(|before| crate::rendering::instances::inputs(&combinations, &clusters, &before.renderings));
+        current.extend(unchanged.map(|input| input.digest));
+        self.renders.only(&current, before.map(|before| &*before.notes));
+        let mut needed = named(&inputs);
+        let mut renderings = Renderings::default();
+        self.renders.render(inputs, &snapshot, before.map(|before| &before.renderings), &mut renderings).await?;
+        // For templates that finish later, the leader requests the per-cluster renderings.
+        let instances = crate::rendering::instances::inputs(&combinations, &clusters, &renderings);
+        self.renders.also(&instances);
+        needed.extend(named(&instances));
+        self.renders.render(instances, &snapshot, before.map(|before| &before.renderings), &mut renderings).await?;
+        let mut defects = tree.defects;
+        defects.extend(parsed.defects);
+        defects.extend(wanted.defects.iter().cloned());
+        self.last = Some(Arc::clone(&catalog));
+        let (source, commit, wanted) = (self.spec.name.clone(), commit.to_owned(), Arc::new(wanted));
+        let (kept, notes) = (defects.clone(), Vec::new());
+        let prepared = Prepared { source, commit, catalog, catalog_digest, wanted, renderings, tools, defects, notes };
+        Ok(self.keep(prepared, snapshot, kept, needed))
+    }
+
+    /// Retries the renderings that failed with a transient error.
+    pub(super) async fn again(&mut self) -> Result<Option<Arc<Prepared>>, String> {
+        let result = self.try_due().await;
+        self.renders.put_off();
+        result
+    }
+
+    async fn try_due(&mut self) -> Result<Option<Arc<Prepared>>, String> {
+        let Some(head) = &self.head else { return Ok(None) };
+        let (commit, tools) = (head.prepared.commit.clone(), head.prepared.tools.clone());
+        if self.tools().await? != tools {
+            // A tool's version changed, which changes every cache key.
+            return self.prepare(&commit).await.map(Some);
+        }
+        let due = self.renders.due_now();
+        self.prepare_more(&due).await
+    }
+
+    /// The tool versions. May run the tools to find out.
+    async fn tools(&self) -> Result<Tools, String> {
+        let renderer = Arc::clone(&self.hub.renderer);
+        spawn_blocking(move || renderer.tools()).await.map_err(|_| panicked("querying the helm and kustomize versions"))
+    }
+
+    /// The current commit, extended by `missing` and by renderings that finished late.
+    pub(super) async fn prepare_more(&mut self, missing: &[RenderInput]) -> Result<Option<Arc<Prepared>>, String> {
+        let Some(Head { prepared: last, snapshot, defects, mut inputs }) = self.head.take() else { return Ok(None) };
+        let mut prepared = Prepared { defects: defects.clone(), ..Prepared::clone(&last) };
+        // Skip inputs whose files belong to a different commit.
+        let known = |input: &RenderInput| {
+            input.all_files().all(|file| snapshot.files.get(&file.path).is_some_and(|found| found.id == file.id))
+        };
+        let missing: Vec<RenderInput> = missing.iter().filter(|input| known(input)).cloned().collect();
+        self.renders.also(&missing);
+        inputs.extend(named(&missing));
+        inputs.sort();
+        inputs.dedup();
+        let rendered = self.renders.render(missing, &snapshot, Some(&last.renderings), &mut prepared.renderings).await;
+        match rendered {
+            Ok(()) => Ok(Some(self.keep(prepared, snapshot, defects, inputs))),
+            Err(reason) => {
+                self.head = Some(Head { prepared: last, snapshot, defects, inputs });
+                Err(reason)
+            }
+        }
+    }
+
+    /// Adds the rendering defects to `prepared` and makes it the current commit. `defects` are all the other defects.
+    fn keep(
+        &mut self,
+        mut prepared: Prepared,
+        snapshot: Snapshot,
+        defects: Vec<Defect>,
+        inputs: Vec<(Digest, String)>,
+    ) -> Arc<Prepared> {
+        prepared.defects.extend(self.renders.defects(&inputs));
+        prepared.defects.extend(self.late(&prepared.catalog, &inputs));
+        prepared.defects.sort();
+        prepared.defects.dedup();
+        prepared.notes = self.renders.notes(&inputs);
+        let prepared = Arc::new(prepared);
+        self.head = Some(Head { prepared: Arc::clone(&prepared), snapshot, defects, inputs });
+        prepared
+    }
+
+    /// Defects that hold the bundles whose renderings are still running.
+    fn late(&self, catalog: &Catalog, inputs: &[(Digest, String)]) -> BTreeSet<Defect> {
+        let late = inputs.iter().filter(|(input, _)| self.renders.is_under_way(input));
+        let message = "is still being rendered";
+        let defect =
+            |bundle: &String| Some(catalog.bundles.get(bundle)?.defect("spec.render", message).holding(bundle));
+        late.filter_map(|(_, bundle)| defect(bundle)).collect()
+    }
+
+    async fn parse(&mut self, snapshot: Snapshot) -> Result<(Snapshot, catalog::Parsed), String> {
+        let (name, may, last) = (self.spec.name.clone(), self.spec.may.clone(), self.last.clone());
+        let mut cache = std::mem::take(&mut self.cache);
+        let parsing = spawn_blocking(move || {
+            let parsed = catalog::parse_within(&snapshot, &name, may.as_ref(), last.as_deref(), &mut cache);
+            (snapshot, parsed, cache)
+        });
+        let (snapshot, parsed, cache) = parsing.await.map_err(|_| panicked("parsing"))?;
+        self.cache = cache;
+        Ok((snapshot, parsed))
+    }
+
+    /// Computes the render recipes, loading the files that they refer to.
+    async fn wanted(&self, catalog: &Arc<Catalog>, snapshot: &mut Snapshot) -> Result<desired::Wanted, String> {
+        let mut budget = limits::FOLLOWED_BYTES_MAX as u64;
+        // Files can refer to further files. The nesting limit of charts and kustomizations bounds this loop.
+        let mut resolver = Turns::default();
+        loop {
+            let (known, catalog) = (std::mem::take(snapshot), Arc::clone(catalog));
+            let (renderer, is_local) = (Arc::clone(&self.hub.renderer), self.is_local());
+            let work = spawn_blocking(move || {
+                let rules = Rules { kube_version: &renderer.kube_version, is_local };
+                let wanted = resolver.next(&catalog, &known, rules);
+                (known, wanted, resolver)
+            });
+            let (known, wanted, after) = work.await.map_err(|_| panicked("computing render recipes"))?;
+            (*snapshot, resolver) = (known, after);
+            if wanted.asks.is_empty() {
+                return Ok(wanted);
+            }
+            // A requested file that stays unloaded is too large, which the bundle that needs it reports.
+            snapshot.asked.extend(wanted.asks.iter().cloned());
+            let sizes = sizes(&self.mirror, snapshot, &wanted.asks).await?;
+            let (paths, remaining) = first_within(wanted.asks, &sizes, budget);
+            budget = remaining;
+            self.fill(snapshot, &paths).await?;
+        }
+    }
+
+    /// Whether the root source is a local path, in which case its authors already have access to this machine.
+    fn is_local(&self) -> bool {
+        let state = self.hub.state();
+        state.fleet().sources.get(super::ROOT).is_some_and(|root| super::is_local(&root.url))
+    }
+
+    async fn fill(&self, snapshot: &mut Snapshot, paths: &BTreeSet<String>) -> Result<(), String> {
+        hub_git::fill(&self.mirror, snapshot, paths).await.map(drop).map_err(|error| error.to_string())
+    }
+
+    async fn store_catalog(&self, catalog: &Catalog) -> Result<Digest, String> {
+        let body = catalog.encode();
+        if body.len() > limits::BODY_BYTES_MAX {
+            return Err(format!(
+                "the source's declarations total {} bytes, over the limit of {}; split it into several sources",
+                body.len(),
+                limits::BODY_BYTES_MAX
+            ));
+        }
+        let digest = Digest::of(&body);
+        let bodies = Arc::clone(&self.hub.bodies);
+        let put = spawn_blocking(move || bodies.put(&[(digest, Kind::Catalog, &body)]));
+        put.await.map_err(|_| panicked("storing a catalog"))?.map_err(|error| error.to_string())?;
+        Ok(digest)
+    }
+}
+
+fn empty(snapshot: &mut Snapshot) {
+    for file in snapshot.files.values_mut() {
+        file.bytes = None;
+    }
+}
+
+/// The clusters as they will be once this catalog is published, with its labels.
+fn expected(fleet: &Fleet, catalog: &Catalog) -> Vec<ClusterFacts> {
+    let mut clusters: BTreeMap<String, ClusterFacts> =
+        assignable(fleet).map(|cluster| (cluster.name.clone(), cluster)).collect();
+    let free = (0..=u32::MAX).rev();
+    for (number, (name, item)) in free.zip(&catalog.clusters) {
+        let known = fleet.clusters.get(name);
+        let mut labels = known.map(|known| known.token_labels.clone()).unwrap_or_default();
+        labels.extend(item.labels.clone());
+        let number = known.map_or(number, |known| known.number);
+        clusters.insert(name.clone(), ClusterFacts { number, name: name.clone(), labels });
+    }
+    clusters.into_values().filter(|one| catalog.sees(&one.labels)).collect()
+}
+
+/// The render inputs that these clusters need. Errors are skipped here and reported when goals are computed.
+fn combinations(
+    catalog: &Catalog,
+    recipes: &BTreeMap<String, Recipe>,
+    clusters: &[ClusterFacts],
+    tools: &Tools,
+) -> Vec<Combination> {
+    let index: Index = clusters.iter().map(|one| (one.number, &one.labels)).collect();
+    let by_number = clusters.iter().map(|one| (one.number, one)).collect();
+    let clusters = Clusters { index: &index, by_number: &by_number };
+    let common = Common::of([catalog]);
+    let of_one = |(full, recipe): (&String, &Recipe)| {
+        recipe.combinations(catalog.bundles.get(full)?, &common, clusters, tools).ok()
+    };
+    // A dependency may lack only variables from another source. The leader has those, and requests the correct input.
+    let is_complete = |input: &RenderInput| input.providers.iter().all(|provider| provider.input.is_some());
+    recipes.iter().filter_map(of_one).flatten().filter(|one| is_complete(&one.input)).collect()
+}
+
+fn named(inputs: &[RenderInput]) -> Vec<(Digest, String)> {
+    inputs.iter().map(|input| (input.digest, input.bundle.clone())).collect()
+}
+
+fn last_good(fleet: &Fleet, source: &str, bodies: &Bodies) -> Option<Catalog> {
+    let head = fleet.sources.get(source)?.head.as_ref()?;
+    Catalog::decode(&bodies.get(&head.catalog)?).ok()
+}

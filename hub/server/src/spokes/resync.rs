@@ -1,0 +1,90 @@
+//! Resyncs a cluster after the hub was restored: the bundles that the spoke reports become the cluster's assignment.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use hub_core::planner::guard::{Facts as _, Identities};
+use hub_core::state::SessionId;
+use hub_core::state::command::{Command, Recounted};
+use hub_core::sync::resync::{self, Difference, Spoke};
+use hub_store::{Kind, StoreError};
+use proto_model::delta::Recount;
+use proto_model::{Digest, Report, Variables, limits};
+use tokio::task::spawn_blocking;
+use tracing::info;
+
+use crate::app::Hub;
+use crate::storage::body_cache::Bodies;
+use crate::storage::gc;
+
+/// The bundles that one spoke has reported so far.
+#[derive(Default)]
+pub(super) struct Counting {
+    told: Vec<Recount>,
+    bytes: usize,
+}
+
+impl Counting {
+    /// Adds one bundle. Returns `false` if the spoke has exceeded its limits.
+    pub(super) fn take(&mut self, recount: Recount) -> bool {
+        let names = recount.objects.keys().map(|one| one.kind.group.len() + one.kind.kind.len() + one.name.len());
+        self.bytes += names.map(|names| names + 128).sum::<usize>() + 512;
+        self.told.push(recount);
+        self.told.len() <= limits::BUNDLES_PER_CLUSTER_MAX && self.bytes <= limits::RECOUNTS_BYTES_MAX
+    }
+
+    /// Writes the reported bundles to the log. After an error, the spoke sends them again.
+    pub(super) async fn finish(
+        self,
+        hub: &Arc<Hub>,
+        cluster: &str,
+        session: SessionId,
+        generation: u64,
+    ) -> Result<(), String> {
+        let (this, name) = (Arc::clone(hub), cluster.to_owned());
+        let spoke = move || compared(&this, Spoke { cluster: &name, session: session.number, generation }, self.told);
+        let compared = spawn_blocking(spoke).await.map_err(|_| "internal error; see the hub's log")?;
+        let (commands, bodies) = compared.map_err(|error| error.to_string())?;
+        hub.replicas.spread(&hub.bodies, bodies).await;
+        let changed: usize = commands.iter().map(|part| part.held.len() + part.gone.len()).sum();
+        info!(cluster, changed, "resynced the cluster from its spoke");
+        for command in commands {
+            hub.leader.command(Command::Recount(command)).await.map_err(|refused| refused.to_string())?;
+        }
+        // Resubmit the reports: they referred to assignments that the hub did not know.
+        for report in hub.node.reports_of(cluster) {
+            hub.leader.report(cluster, session, Report::clone(&report), Instant::now()).await;
+        }
+        Ok(())
+    }
+}
+
+/// Checks variants against the store, because a cached one may have been collected.
+struct Stored<'a>(&'a Bodies);
+
+impl resync::Bodies for Stored<'_> {
+    fn variables(&self, digest: &Digest) -> Option<Arc<Variables>> {
+        self.0.variables(digest)
+    }
+
+    fn has_variant(&self, digest: &Digest) -> bool {
+        gc::is_whole(self.0.store(), digest).unwrap_or(false)
+    }
+
+    fn told(&self, digest: &Digest) -> Option<Arc<Identities>> {
+        self.0.told(digest)
+    }
+}
+
+/// Compares the spoke's bundles with Fleet and stores the bodies needed. Returns the commands and the digests of those
+/// bodies. Blocks.
+fn compared(hub: &Hub, spoke: Spoke<'_>, told: Vec<Recount>) -> Result<(Vec<Recounted>, Vec<Digest>), StoreError> {
+    let state = hub.state();
+    let Difference { commands, variables, identities } =
+        resync::compare(state.fleet(), spoke, told, &Stored(&hub.bodies));
+    let variables = variables.iter().map(|body| (Digest::of(body), Kind::Variables, &**body));
+    let identities = identities.iter().map(|body| (Digest::of(body), Kind::Identities, &**body));
+    let all: Vec<(Digest, Kind, &[u8])> = variables.chain(identities).collect();
+    hub.bodies.take_in(&all)?;
+    Ok((commands, all.into_iter().map(|(digest, ..)| digest).collect()))
+}

@@ -1,0 +1,463 @@
+//! Drives one spoke's sync stream, from Hello to disconnect.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use hub_core::leader::proposals::is_news;
+use hub_core::state::command::Command;
+use hub_core::state::{Cluster, Fleet, SessionId};
+use hub_core::sync::admission;
+use hub_core::sync::session::{Item, News, Session, Target, told};
+use prost::Message as _;
+use proto_model::delta::{Hello, Refusal, ToHub, ToSpoke};
+use proto_model::{Fence, Report, limits};
+use proto_wire::sync::{HubMessage, SpokeMessage};
+use proto_wire::{Encoded, Messages, to_hub, to_spoke};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tonic::{Status, Streaming};
+use tracing::{debug, error, info, warn};
+
+use super::admission::admitted;
+use super::resync::Counting;
+use crate::app::{Hub, stopping};
+use crate::identity::authority::Request;
+use crate::identity::{Name, Peer};
+use crate::status;
+
+type Out = mpsc::Sender<Result<HubMessage, Status>>;
+
+/// Why a stream ends.
+#[derive(Debug)]
+pub(super) enum End {
+    /// The spoke disconnected, or the transport failed.
+    Gone,
+    /// The reason is sent to the spoke.
+    Refused(Refusal),
+    /// The spoke violated the protocol.
+    Broken(String),
+    /// The spoke should use another replica: this one is stopping, has no leader or is behind the spoke.
+    Elsewhere,
+}
+
+pub(super) fn refused(reason: Refusal) -> HubMessage {
+    let encoded = to_spoke::encode(&ToSpoke::Refused(reason)).unwrap_or_default();
+    encoded.into_iter().next().unwrap_or_default()
+}
+
+pub(super) async fn serve(hub: Arc<Hub>, cluster: String, peer: Arc<Peer>, inbound: Streaming<SpokeMessage>, out: Out) {
+    let mut inbound = Inbound { messages: inbound, reader: to_hub::Reader::default() };
+    let end = match Live::attach(&hub, &cluster, &peer, &mut inbound).await {
+        Ok(mut connection) => {
+            info!(cluster, session = connection.id.number, "spoke connected");
+            hub.metrics.streams.inc();
+            let end = connection.run(&mut inbound, &out).await;
+            hub.metrics.streams.dec();
+            connection.stream.asks.close();
+            hub.node.detach(&cluster, &connection.stream);
+            if !hub.state().fleet().clusters.contains_key(&cluster) {
+                hub.node.forget(&cluster);
+            }
+            end
+        }
+        Err(end) => {
+            hub.metrics.streams_refused.inc();
+            end
+        }
+    };
+    let last = match end {
+        End::Gone => {
+            debug!(cluster, "spoke disconnected");
+            return;
+        }
+        End::Refused(reason) => {
+            info!(cluster, reason = reason.message(), "refused a spoke's stream");
+            Ok(refused(reason))
+        }
+        End::Broken(reason) => {
+            warn!(cluster, reason, "closed a spoke's stream after a protocol error");
+            Err(Status::invalid_argument(reason))
+        }
+        End::Elsewhere => {
+            debug!(cluster, "redirected a spoke to another replica");
+            let others = hub.replicas.other_addresses().into_iter().take(limits::HUB_ADDRESSES_MAX).collect();
+            Ok(to_spoke::encode_move(others).unwrap_or_default())
+        }
+    };
+    // A spoke that does not read must not keep this task alive.
+    let _ = timeout(Duration::from_secs(limits::HELLO_SECS_MAX), out.send(last)).await;
+}
+
+/// Reassembles a spoke's messages from their chunks.
+struct Inbound {
+    messages: Streaming<SpokeMessage>,
+    reader: to_hub::Reader,
+}
+
+impl Inbound {
+    /// The next complete message. Cancel-safe.
+    async fn next(&mut self) -> Result<ToHub, End> {
+        loop {
+            let message = match self.messages.message().await {
+                Ok(Some(message)) => message,
+                Ok(None) | Err(_) => return Err(End::Gone),
+            };
+            match self.reader.accept(message) {
+                Ok(Some(word)) => return Ok(word),
+                Ok(None) => {}
+                Err(error) => return Err(End::Broken(error.to_string())),
+            }
+        }
+    }
+
+    async fn hello(&mut self) -> Result<Hello, End> {
+        match timeout(Duration::from_secs(limits::HELLO_SECS_MAX), self.next()).await {
+            Ok(Ok(ToHub::Hello(hello))) => Ok(hello),
+            Ok(Ok(_)) => Err(End::Broken("the first message must be a Hello".into())),
+            Ok(Err(end)) => Err(end),
+            Err(_) => Err(End::Broken("timed out waiting for Hello".into())),
+        }
+    }
+}
+
+/// The remaining chunks of the message being sent.
+struct Going {
+    messages: std::iter::Peekable<Messages<HubMessage>>,
+    /// Whether it counts towards the delta byte metrics.
+    counts: bool,
+}
+
+/// An established stream.
+struct Live<'a> {
+    hub: &'a Arc<Hub>,
+    cluster: &'a str,
+    peer: &'a Peer,
+    id: SessionId,
+    stream: Arc<status::Stream>,
+    session: Session,
+    fence: Fence,
+    going: Option<Going>,
+    /// A renewed certificate to send next, in PEM.
+    certificate: Option<Vec<u8>>,
+    /// Whether the cluster's departure has been recorded in the log.
+    has_parted: bool,
+    /// The generation in the spoke's Hello.
+    came_with: u64,
+    counting: Counting,
+    /// The apply rules from the spoke's Hello.
+    apply_rules: u32,
+}
+
+impl<'a> Live<'a> {
+    /// Reads the Hello and records the new session in the log.
+    async fn attach(hub: &'a Arc<Hub>, cluster: &'a str, peer: &'a Peer, inbound: &mut Inbound) -> Result<Self, End> {
+        let hello = inbound.hello().await?;
+        let admitted = admitted(hub, cluster, peer, &hello).await?;
+        let session = admitted.session;
+        hub.leader.command(admitted.attach(hub.state().fleet(), cluster, &hello)).await.map_err(|refused| {
+            debug!(cluster, %refused, "attach refused");
+            End::Refused(Refusal::Retry)
+        })?;
+        let stream = hub.node.attach(cluster, session, &hello).ok_or(End::Refused(Refusal::Displaced))?;
+        let opened = Self::open(hub, cluster, peer, &hello, session, Arc::clone(&stream));
+        if opened.is_err() {
+            hub.node.detach(cluster, &stream);
+            return opened;
+        }
+        // The spoke does not resend reports that this replica has, so submit them under the new session.
+        for report in hub.node.reports_of(cluster) {
+            if is_news(hub.state().fleet(), cluster, session, &report) {
+                hub.leader.report(cluster, session, Report::clone(&report), Instant::now()).await;
+            }
+        }
+        opened
+    }
+
+    fn open(
+        hub: &'a Arc<Hub>,
+        cluster: &'a str,
+        peer: &'a Peer,
+        hello: &Hello,
+        id: SessionId,
+        stream: Arc<status::Stream>,
+    ) -> Result<Self, End> {
+        let state = hub.state();
+        let known = admission::standing(state.fleet(), cluster, peer.key).map_err(End::Refused)?;
+        if known.incarnation != id.incarnation {
+            return Err(End::Refused(Refusal::Retry));
+        }
+        let target = match state.fleet().is_counted(known) {
+            true => Some(target(hub, state.fleet(), known).ok_or(End::Refused(Refusal::Retry))?),
+            false => None,
+        };
+        let fence = target.as_ref().map(|target| target.fence.clone()).unwrap_or_default();
+        let mut session = Session::open(hello, target, hub.node.level(cluster)).map_err(End::Refused)?;
+        state.fleet().suspensions_told(cluster).iter().for_each(|all| session.suspend(all));
+        if session.is_current() {
+            // No delta will be sent, so no ack will come.
+            let held = fence.generation;
+            hub.node.update(cluster, |connection| connection.acked_generation = held);
+        }
+        Ok(Self {
+            hub,
+            cluster,
+            peer,
+            id,
+            stream,
+            session,
+            fence,
+            going: None,
+            certificate: None,
+            has_parted: false,
+            // Without a hub id, the generation is not covered by a MAC.
+            came_with: if hello.fence.hub_id.is_empty() { 0 } else { hello.fence.generation },
+            counting: Counting::default(),
+            apply_rules: hello.apply_rules,
+        })
+    }
+
+    async fn run(&mut self, inbound: &mut Inbound, out: &Out) -> End {
+        let mut stop = self.hub.stop.clone();
+        let validity = self.peer.not_after.duration_since(SystemTime::now()).unwrap_or_default();
+        let mut expired = std::pin::pin!(tokio::time::sleep(validity));
+        let mut isolated = std::pin::pin!(self.hub.replicas.clone().forsaken());
+        let retry = Duration::from_secs(limits::NACK_RETRY_SECS);
+        let mut retry = tokio::time::interval_at(tokio::time::Instant::now() + retry, retry);
+        loop {
+            if let Err(end) = self.prepare() {
+                return end;
+            }
+            self.store_spoke_rules().await;
+            self.part().await;
+            let stream = Arc::clone(&self.stream);
+            let step = tokio::select! {
+                () = stream.displaced.notified() => Err(End::Refused(Refusal::Displaced)),
+                () = stopping(&mut stop) => Err(End::Elsewhere),
+                () = isolated.as_mut() => Err(End::Elsewhere),
+                () = expired.as_mut() => Err(End::Refused(Refusal::Retry)),
+                _ = retry.tick() => {
+                    self.session.try_again();
+                    self.look_again()
+                }
+                () = stream.changed.notified() => self.look_again(),
+                room = out.reserve(), if self.going.is_some() => match room {
+                    Ok(room) => {
+                        self.send(room);
+                        Ok(())
+                    }
+                    Err(_) => Err(End::Gone),
+                },
+                word = inbound.next() => match word {
+                    Ok(word) => self.receive(word).await,
+                    Err(end) => Err(end),
+                },
+            };
+            if let Err(end) = step {
+                return end;
+            }
+        }
+    }
+
+    /// Encodes the next message, unless one is still being sent.
+    fn prepare(&mut self) -> Result<(), End> {
+        if self.going.is_some() {
+            return Ok(());
+        }
+        if let Some(pem) = self.certificate.take() {
+            self.going = Some(going(&encoded(&ToSpoke::Certificate(pem))?, false));
+            return Ok(());
+        }
+        let Some(item) = self.session.next(&*self.hub.bodies) else {
+            if let Some((id, bundle)) = self.stream.asks.next(Instant::now()) {
+                self.going = Some(going(&encoded(&ToSpoke::Ask { id, bundle })?, false));
+            }
+            return Ok(());
+        };
+        let bodies = &self.hub.bodies;
+        self.going = Some(match item {
+            Item::Welcome { want_holding, want_reports, want_recount } => {
+                let mac = &self.hub.identity.mac;
+                let session_token = mac.session(self.cluster, self.id.incarnation, self.id.number);
+                let addresses = self.hub.replicas.addresses();
+                let welcome = ToSpoke::Welcome { session_token, want_holding, want_reports, want_recount, addresses };
+                going(&encoded(&welcome)?, false)
+            }
+            Item::Delta(mut delta) => {
+                delta.fence_mac = self.hub.identity.mac.fence(self.cluster, &delta.fence);
+                going(&encoded(&ToSpoke::Delta(delta))?, true)
+            }
+            Item::Variant { digest, base } => going(&found(bodies.variant_part(digest, base), &digest)?, true),
+            Item::Body { digest, base } => going(&found(bodies.body_part(digest, base), &digest)?, true),
+            Item::Suspensions(all) => going(&encoded(&ToSpoke::Suspensions(told(&all, status::unix_millis())))?, false),
+            Item::Refused(reason) => return Err(End::Refused(reason)),
+        });
+        Ok(())
+    }
+
+    /// Not part of `attach`, because the hub may reach the level that stores the rules while the stream is open.
+    async fn store_spoke_rules(&mut self) {
+        let command = admission::spoke_rules(self.hub.state().fleet(), self.cluster, self.id, self.apply_rules);
+        if let Some(command) = command
+            && let Err(error) = self.hub.leader.command(command).await
+        {
+            debug!(cluster = self.cluster, %error, "cannot store the spoke's apply rules; will retry");
+        }
+    }
+
+    /// Completes a cluster's removal once its spoke has acknowledged an empty assignment.
+    async fn part(&mut self) {
+        if self.has_parted {
+            return;
+        }
+        let state = self.hub.state();
+        let fleet = state.fleet();
+        let known = fleet.clusters.get(self.cluster).filter(|known| known.leaving.is_some());
+        let has_left =
+            known.is_some_and(|known| self.session.holds(&fleet.fence(known)) && fleet.bundles_in(known).is_empty());
+        if !has_left {
+            return;
+        }
+        let command = Command::Left { cluster: self.cluster.to_owned() };
+        // The resulting change to Fleet ends the stream. If this is rejected, Fleet changed too, and the loop tries
+        // again.
+        self.has_parted = self.hub.leader.command(command).await.is_ok();
+    }
+
+    fn send(&mut self, permit: mpsc::Permit<'_, Result<HubMessage, Status>>) {
+        let Some(going) = &mut self.going else { return };
+        if let Some(message) = going.messages.next() {
+            if going.counts {
+                let bytes = message.encoded_len() as u64;
+                self.hub.node.sent(self.cluster, bytes);
+                self.hub.metrics.delta_bytes.inc_by(bytes);
+            }
+            permit.send(Ok(message));
+        }
+        if going.messages.peek().is_none() {
+            self.going = None;
+        }
+    }
+
+    async fn receive(&mut self, word: ToHub) -> Result<(), End> {
+        self.hub.node.heard(self.cluster, self.id);
+        match self.session.receive(word) {
+            None => {}
+            Some(News::Acked(generation)) => {
+                self.hub.metrics.acks.inc();
+                self.hub.node.update(self.cluster, |connection| {
+                    connection.acked_generation = generation;
+                    connection.nack = None;
+                });
+                return self.look_again();
+            }
+            Some(News::Nacked(generation, message)) => {
+                warn!(cluster = self.cluster, generation, "the spoke rejected a delta: {message}");
+                let nack = Some(message);
+                self.hub.node.update(self.cluster, |connection| connection.nack = nack);
+                return self.look_again();
+            }
+            Some(News::Recount(recount)) => {
+                let fits = self.counting.take(recount);
+                return fits
+                    .then_some(())
+                    .ok_or_else(|| End::Broken("the resync exceeds the size limits of a cluster".into()));
+            }
+            Some(News::Recounted) => {
+                let counting = std::mem::take(&mut self.counting);
+                let result = counting.finish(self.hub, self.cluster, self.id, self.came_with);
+                let result = timeout(Duration::from_secs(limits::RECOUNT_SECS_MAX), result).await;
+                if let Err(reason) = result.unwrap_or_else(|_| Err("timed out waiting for the other replicas".into())) {
+                    warn!(cluster = self.cluster, reason, "cannot record the cluster's resync; the spoke will retry");
+                    return Err(End::Refused(Refusal::Retry));
+                }
+                self.session.counted();
+                return self.look_again();
+            }
+            Some(News::Report(report)) => {
+                self.hub.metrics.reports.inc();
+                // Reports for unknown bundles must not take up the leader's queue.
+                let is_known = self.hub.state().fleet().bundles.contains_key(&report.bundle);
+                if self.hub.node.report(self.cluster, &report) && is_known {
+                    self.hub.leader.report(self.cluster, self.id, report, Instant::now()).await;
+                }
+            }
+            Some(News::Renew(csr)) => self.renew(&csr)?,
+            Some(News::Answer(answer)) => self.stream.asks.answered(answer),
+            Some(News::Protocol(what)) => return Err(End::Broken(what.into())),
+        }
+        Ok(())
+    }
+
+    /// Checks that the spoke may still be served, and updates its target from Fleet.
+    fn look_again(&mut self) -> Result<(), End> {
+        let state = self.hub.state();
+        let known = admission::standing(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
+        if known.incarnation != self.id.incarnation {
+            return Err(End::Refused(Refusal::Retry));
+        }
+        // The spoke has opened a newer stream on another replica.
+        if known.session > self.id.number {
+            return Err(End::Refused(Refusal::Displaced));
+        }
+        state.fleet().suspensions_told(self.cluster).iter().for_each(|all| self.session.suspend(all));
+        // The cluster needs a resync, which can only be requested at the start of a session.
+        if !state.fleet().is_counted(known) && !self.session.is_counting() {
+            return Err(End::Refused(Refusal::Retry));
+        }
+        // There is no target until the resync is complete.
+        if state.fleet().fence(known) == self.fence || !state.fleet().is_counted(known) {
+            return Ok(());
+        }
+        // Only one delta is in flight. The next one is computed after its ack, however often Fleet changes until then.
+        if self.session.is_under_way() {
+            return Ok(());
+        }
+        // If a body is missing, it has been requested, and the stream is woken when it arrives.
+        if let Some(target) = target(self.hub, state.fleet(), known) {
+            self.fence = target.fence.clone();
+            self.session.retarget(target);
+        }
+        Ok(())
+    }
+
+    /// Issues a new certificate for the enrolled key. A different key must join with a token.
+    fn renew(&mut self, csr: &[u8]) -> Result<(), End> {
+        let state = self.hub.state();
+        admission::standing(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
+        let request = Request::parse(csr).map_err(|error| End::Broken(error.to_string()))?;
+        if request.key() != self.peer.key {
+            return Err(End::Broken("a renewal must be for the enrolled key".into()));
+        }
+        let name = Name::Cluster(self.cluster.to_owned());
+        let signed = self.hub.identity.authority.sign(&request, &name, SystemTime::now());
+        let pem = signed.map_err(|error| End::Broken(error.to_string()))?;
+        self.certificate = Some(pem.into_bytes());
+        Ok(())
+    }
+}
+
+fn target(hub: &Hub, fleet: &Fleet, known: &Cluster) -> Option<Target> {
+    Target::of(fleet, known, |digest| hub.bodies.variables(digest))
+}
+
+fn going(encoded: &Encoded<HubMessage>, counts: bool) -> Going {
+    Going { messages: encoded.messages().peekable(), counts }
+}
+
+fn encoded(message: &ToSpoke) -> Result<Encoded<HubMessage>, End> {
+    to_spoke::encode_shared(message).map_err(|error| {
+        // The catalog's limits should make this impossible.
+        error!(%error, "a message to a spoke is too large");
+        End::Refused(Refusal::Retry)
+    })
+}
+
+fn found(
+    part: Option<crate::storage::body_cache::Part>,
+    digest: &proto_model::Digest,
+) -> Result<crate::storage::body_cache::Part, End> {
+    part.ok_or_else(|| {
+        error!(%digest, "an assigned or requested body is not in the store");
+        End::Refused(Refusal::Retry)
+    })
+}

@@ -1,0 +1,170 @@
+//! Garbage-collects bodies that are no longer referenced, so that the store does not grow with every commit.
+//!
+//! A body is deleted only after Fleet has not referenced it for a grace period, so that a publish or a delta in flight
+//! still finds it. Each replica collects on its own, outside the log: Fleet references variants, but a variant's object
+//! list exists only in the store, so a log entry could not be validated against it. Before the leader references a
+//! body, it asks the replicas whether they have it, which pins it ([`BodyCache::pin`]). A body that is missing anyway
+//! is fetched from another replica.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hub_core::state::Fleet;
+use hub_store::{Store, StoreError};
+use proto_model::{Digest, Variant, limits};
+use tokio::task::spawn_blocking;
+use tracing::{info, warn};
+
+use crate::app::Hub;
+use crate::storage::body_cache::Bodies;
+
+/// Collects periodically until the hub stops.
+pub(crate) async fn run(hub: Arc<Hub>) {
+    let mut unreferenced = Seen::default();
+    let mut stop = hub.stop.clone();
+    let mut interval = tokio::time::interval(Duration::from_secs(limits::COLLECT_SECS));
+    loop {
+        tokio::select! {
+            _ = stop.wait_for(|stop| *stop) => return,
+            _ = interval.tick() => {}
+        }
+        let pass = {
+            let hub = Arc::clone(&hub);
+            spawn_blocking(move || {
+                let collected = collect(hub.state().fleet(), &hub.bodies, &mut unreferenced, Instant::now());
+                (unreferenced, collected)
+            })
+        };
+        // A panic has already been printed to stderr; the next pass starts from scratch.
+        let (updated, collected) = pass.await.unwrap_or_else(|_| (Seen::default(), Ok(0)));
+        unreferenced = updated;
+        match collected {
+            Ok(0) => {}
+            Ok(bodies) => info!(bodies, "garbage-collected unreferenced bodies"),
+            Err(error) => warn!(%error, "cannot garbage-collect bodies"),
+        }
+    }
+}
+
+/// When each body was first found unreferenced.
+#[derive(Debug, Default)]
+struct Seen(BTreeMap<Digest, Instant>);
+
+impl Seen {
+    /// The bodies in `page` that have been unreferenced for the whole grace period.
+    fn old(&mut self, page: &[Digest], needed: &BTreeSet<Digest>, now: Instant) -> Vec<Digest> {
+        let grace = Duration::from_secs(limits::UNREFERENCED_BODY_SECS);
+        let mut old = Vec::new();
+        for digest in page {
+            if needed.contains(digest) {
+                self.0.remove(digest);
+            } else if now.saturating_duration_since(*self.0.entry(*digest).or_insert(now)) >= grace {
+                old.push(*digest);
+            }
+        }
+        old
+    }
+}
+
+/// One pass over the store. Returns the number of bodies deleted.
+fn collect(fleet: &Fleet, bodies: &Bodies, unreferenced: &mut Seen, now: Instant) -> Result<usize, StoreError> {
+    let needed = needed(fleet, bodies.store())?;
+    let (mut removed, mut after) = (0, None);
+    loop {
+        let page = bodies.store().list(after.as_ref(), limits::COLLECT_BODIES)?;
+        let Some(last) = page.last() else { return Ok(removed) };
+        after = Some(*last);
+        let old = unreferenced.old(&page, &needed, now);
+        if !old.is_empty() {
+            removed += bodies.collect(&old, now)?;
+            for digest in &old {
+                unreferenced.0.remove(digest);
+            }
+        }
+    }
+}
+
+/// Referenced bodies that are not in the store. The objects of a missing variant are unknown and not included.
+pub(crate) fn missing(fleet: &Fleet, store: &Store) -> Result<Vec<Digest>, StoreError> {
+    store.missing(needed(fleet, store)?)
+}
+
+/// Everything that Fleet references, including the objects of its variants. Fails if a variant cannot be decoded, so
+/// that nothing is deleted on incomplete information.
+pub(crate) fn needed(fleet: &Fleet, store: &Store) -> Result<BTreeSet<Digest>, StoreError> {
+    let mut needed = fleet.referenced();
+    for digest in fleet.variants() {
+        if let Some(list) = store.get(&digest)? {
+            let corrupt = |_| StoreError::Mismatch { digest };
+            needed.extend(Variant::decode(&list).map_err(corrupt)?.objects);
+        }
+    }
+    Ok(needed)
+}
+
+/// Whether a variant and all its objects are in the store.
+pub(crate) fn is_whole(store: &Store, variant: &Digest) -> Result<bool, StoreError> {
+    let Some(list) = store.get(variant)? else { return Ok(false) };
+    let list = Variant::decode(&list).map_err(|_| StoreError::Mismatch { digest: *variant })?;
+    Ok(store.missing(list.objects)?.is_empty())
+}
+
+/// Referenced variants that are incomplete, and variable tables that are missing.
+pub(crate) fn lost(fleet: &Fleet, store: &Store) -> Result<BTreeSet<Digest>, StoreError> {
+    let mut lost: BTreeSet<Digest> =
+        store.missing(fleet.pairs.iter().map(|pair| pair.variables))?.into_iter().collect();
+    for variant in fleet.variants() {
+        if !is_whole(store, &variant)? {
+            lost.insert(variant);
+        }
+    }
+    Ok(lost)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+
+    use hub_core::state::command::{Command, Entry};
+    use hub_store::{Kind, SealingKey};
+    use proto_model::Object;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn deletes_only_bodies_unreferenced_for_the_grace_period() {
+        let temp = tempfile::tempdir().unwrap();
+        let key = SealingKey::create(&temp.path().join("key")).unwrap();
+        let bodies = Bodies::new(Arc::new(Store::open(temp.path(), key).unwrap()));
+        let object = Object::new(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}})).unwrap();
+        let variant = Variant { objects: vec![object.digest], ..Variant::default() }.encode();
+        let (list, stray) = (Digest::of(&variant), Digest::of(b"stray"));
+        let all: [(Digest, Kind, &[u8]); 3] = [
+            (object.digest, Kind::Object, &object.body),
+            (list, Kind::Variant, &variant),
+            (stray, Kind::Object, b"stray"),
+        ];
+        bodies.store().put(&all).unwrap();
+        let mut fleet = Fleet::new("h");
+        let commands = vec![Command::Rendered { renderings: vec![(Digest::of(b"input"), list)] }];
+        fleet.apply(&Entry { parent: 0, at_unix_millis: 0, commands }).unwrap();
+
+        let (start, mut unreferenced) = (Instant::now(), Seen::default());
+        let grace = Duration::from_secs(limits::UNREFERENCED_BODY_SECS);
+        assert_eq!(collect(&fleet, &bodies, &mut unreferenced, start).unwrap(), 0);
+        assert_eq!(collect(&fleet, &bodies, &mut unreferenced, start + grace / 2).unwrap(), 0);
+        // Storing it again pins it.
+        bodies.put(&[(stray, Kind::Object, b"stray")]).unwrap();
+        assert_eq!(collect(&fleet, &bodies, &mut unreferenced, start + grace).unwrap(), 0);
+        assert!(bodies.store().has(&stray).unwrap());
+        assert_eq!(
+            collect(&fleet, &bodies, &mut unreferenced, start + 2 * grace).unwrap(),
+            0,
+            "the grace period starts again"
+        );
+        assert_eq!(collect(&fleet, &bodies, &mut unreferenced, start + 3 * grace).unwrap(), 1);
+        assert!(bodies.store().missing([object.digest, list]).unwrap().is_empty());
+    }
+}

@@ -1,0 +1,145 @@
+//! Adapts `Fleet` to the Raft state machine interface, and gives read access to the applied state.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use hub_core::state::command::Entry;
+use hub_core::state::{Answer, Fleet, LEVEL, Refused, too_new};
+use hub_raft::{InitError, Machine, Stop};
+use proto_model::limits;
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+
+use crate::storage::data_dir::Dir;
+
+pub type Raft = hub_raft::Raft<Replicated>;
+/// The state machine and the index of its last applied entry.
+pub type Applied = hub_raft::Applied<Replicated>;
+
+#[derive(Clone)]
+pub struct Replicated {
+    fleet: Fleet,
+    /// Fleet at the last revision at which replicas compare state digests.
+    marked: Option<Arc<Fleet>>,
+}
+
+impl Replicated {
+    #[must_use]
+    pub fn new(fleet: Fleet) -> Self {
+        Self { fleet, marked: None }
+    }
+
+    #[must_use]
+    pub fn into_fleet(self) -> Fleet {
+        self.fleet
+    }
+}
+
+/// The result of applying an entry, returned to the leader that proposed it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// Applied. Contains the results for operators, by request id.
+    Done(Vec<(String, String)>),
+    /// Rejected, because the entry was computed from a different revision.
+    Stale,
+    /// Rejected, with the reason.
+    Refused(String),
+}
+
+impl Outcome {
+    fn of(result: Result<Vec<Answer>, Refused>) -> Self {
+        match result {
+            Ok(answers) => Self::Done(
+                answers
+                    .into_iter()
+                    .filter_map(|answer| match answer {
+                        Answer::Done => None,
+                        Answer::Operator { request, message } => Some((request, message)),
+                    })
+                    .collect(),
+            ),
+            Err(Refused::Parent { .. }) => Self::Stale,
+            Err(refused) => Self::Refused(refused.to_string()),
+        }
+    }
+
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+impl Machine for Replicated {
+    fn apply(&mut self, _: u64, entry: &[u8]) -> Result<Vec<u8>, Stop> {
+        let entry = Entry::decode(entry).map_err(|error| Stop(error.to_string()))?;
+        if let Some(level) = too_new(&entry) {
+            let message = format!(
+                "the hub moved to feature level {level}, but this version supports only up to {LEVEL}; \
+                     upgrade drover-hub"
+            );
+            return Err(Stop(message));
+        }
+        let outcome = Outcome::of(self.fleet.apply(&entry));
+        if matches!(outcome, Outcome::Done(_)) && self.fleet.revision.is_multiple_of(limits::AGREE_REVISIONS) {
+            self.marked = Some(Arc::new(self.fleet.clone()));
+        }
+        serde_json::to_vec(&outcome).map_err(|error| Stop(error.to_string()))
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        self.fleet.encode()
+    }
+
+    fn restore(bytes: &[u8]) -> Result<Self, Stop> {
+        Fleet::decode(bytes).map(Self::new).map_err(|error| Stop(error.to_string()))
+    }
+}
+
+#[must_use]
+pub fn fleet(applied: &Applied) -> &Fleet {
+    &applied.machine.fleet
+}
+
+/// An immutable, cheaply cloned view of Fleet at one log index.
+#[derive(Clone)]
+pub struct State {
+    pub index: u64,
+    machine: Arc<Replicated>,
+}
+
+impl State {
+    #[must_use]
+    pub fn of(applied: &Applied) -> Self {
+        Self { index: applied.index, machine: Arc::clone(&applied.machine) }
+    }
+
+    #[must_use]
+    pub fn fleet(&self) -> &Fleet {
+        &self.machine.fleet
+    }
+
+    /// Fleet at the last revision at which replicas compare state digests.
+    #[must_use]
+    pub fn marked(&self) -> Option<Arc<Fleet>> {
+        self.machine.marked.clone()
+    }
+}
+
+/// Creates the log of a new hub and returns the id of its first replica.
+pub async fn found(dir: &Dir) -> Result<u64, InitError> {
+    make(dir, hub_raft::found).await
+}
+
+/// Creates the log of a joining replica and returns its id.
+pub async fn join(dir: &Dir) -> Result<u64, InitError> {
+    make(dir, hub_raft::join).await
+}
+
+async fn make(dir: &Dir, make: fn(&Path) -> Result<u64, InitError>) -> Result<u64, InitError> {
+    let path = dir.raft();
+    match spawn_blocking(move || make(&path)).await {
+        Ok(result) => result,
+        // The task is never aborted, so it panicked, which has been printed to stderr.
+        Err(_) => Err(InitError::Exists { dir: dir.raft() }),
+    }
+}
