@@ -30,48 +30,48 @@ use tracing::{info, warn};
 use crate::api::{control, enroll, webhooks};
 use crate::args::Run;
 use crate::identity::{Authority, Identity, hosts};
-use crate::leader::{Handle, Leader, Refused};
+use crate::leader::{CommandError, Leader, LeaderHandle};
 use crate::metrics::{self, Metrics};
-use crate::rate_limit::Rate;
-use crate::replicas::{self, Admission, Peers, Replicas};
-use crate::sources::{self, Pokes, Room};
+use crate::rate_limit::RateLimiter;
+use crate::replicas::{self, Admission, PeerConnections, Replicas};
+use crate::sources::{self, FetchLimiter, Triggers};
 use crate::spokes;
-use crate::status::Node;
+use crate::status::StatusStore;
 use crate::storage::body_cache::Bodies;
 use crate::storage::data_dir::{Dir, write_durably};
 use crate::storage::gc;
-use crate::storage::state_machine::{Applied, Raft, Replicated, State};
+use crate::storage::state_machine::{Applied, FleetState, Raft, Replicated};
 use crate::tls::{self, Acceptor, Certificate};
 
 pub struct Hub {
     pub identity: Identity,
-    pub node: Arc<Node>,
-    pub bodies: Arc<Bodies>,
+    pub status: Arc<StatusStore>,
+    pub bodies: Arc<BodyCache>,
     pub applied: watch::Receiver<Applied>,
     pub raft: Raft,
     pub replicas: Replicas,
-    pub leader: Handle,
+    pub leader: LeaderHandle,
     pub renderer: Arc<Renderer>,
     pub metrics: Arc<Metrics>,
-    pub attaches: Rate,
-    pub enrolments: Rate,
-    pub fetches: Room,
+    pub attaches: RateLimiter,
+    pub enrolments: RateLimiter,
+    pub fetches: FetchLimiter,
     pub rendering: Arc<Semaphore>,
-    pub pokes: Pokes,
+    pub triggers: Triggers,
     pub stop: watch::Receiver<bool>,
 }
 
 impl Hub {
     #[must_use]
-    pub fn state(&self) -> State {
-        State::of(&self.applied.borrow())
+    pub fn state(&self) -> FleetState {
+        FleetState::of(&self.applied.borrow())
     }
 
-    pub(crate) async fn state_at(&self, min_applied_index: u64) -> Result<State, Status> {
+    pub(crate) async fn state_at(&self, min_applied_index: u64) -> Result<FleetState, Status> {
         let mut applied = self.applied.clone();
         let wait = Duration::from_secs(limits::MIN_APPLIED_WAIT_SECS_MAX);
         match tokio::time::timeout(wait, applied.wait_for(|now| now.index >= min_applied_index)).await {
-            Ok(Ok(now)) => Ok(State::of(&now)),
+            Ok(Ok(now)) => Ok(FleetState::of(&now)),
             Ok(Err(_)) => Err(Status::unavailable("the hub is stopping; try again")),
             Err(_) => Err(Status::unavailable(format!(
                 "this replica is behind entry {min_applied_index}; try again, or ask another"
@@ -84,13 +84,13 @@ impl Hub {
             return Ok(true);
         }
         let index = self.replicas.leader_index().await;
-        let index = index.ok_or_else(|| Status::unavailable(Refused::Leaderless.to_string()))?;
+        let index = index.ok_or_else(|| Status::unavailable(CommandError::NoLeader.to_string()))?;
         Ok(is_so(self.state_at(index).await?.fleet()))
     }
 }
 
 /// How long to wait for the log to report why it stopped.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const STOP_REASON_WAIT: Duration = Duration::from_secs(1);
 
 /// Resolves with the reason when the log stops.
 async fn log_ended(mut stopped: watch::Receiver<Option<Arc<str>>>) -> String {
@@ -113,7 +113,7 @@ pub struct Running {
     stop: watch::Sender<bool>,
     acceptor: JoinHandle<()>,
     leader: JoinHandle<String>,
-    others: Vec<JoinHandle<()>>,
+    tasks: Vec<JoinHandle<()>>,
     /// The lock on the data directory.
     _lock: std::fs::File,
 }
@@ -146,20 +146,20 @@ impl Running {
 
     /// Resolves with the reason when the replica fails.
     pub async fn failed(&mut self) -> String {
-        const DEFECT: &str = "this is a bug in drover-hub; see the log for details";
+        const BUG: &str = "this is a bug in drover-hub; see the log for details";
         let mut log = pin!(log_ended(self.hub.raft.stopped()));
         let ended = tokio::select! {
             biased;
             reason = &mut log => return reason,
-            led = &mut self.leader => match led {
+            result = &mut self.leader => match result {
                 Ok(reason) => reason,
-                Err(_) => format!("the leader loop panicked; {DEFECT}"),
+                Err(_) => format!("the leader loop panicked; {BUG}"),
             },
-            _ = &mut self.acceptor => format!("the connection acceptor exited; {DEFECT}"),
-            _ = select_all(&mut self.others) => format!("a background task exited; {DEFECT}"),
+            _ = &mut self.acceptor => format!("the connection acceptor exited; {BUG}"),
+            _ = select_all(&mut self.tasks) => format!("a background task exited; {BUG}"),
         };
         // When the log stops, other tasks exit too and may be noticed first, but only the log knows the cause.
-        tokio::time::timeout(LAST_WORDS, log).await.unwrap_or(ended)
+        tokio::time::timeout(STOP_REASON_WAIT, log).await.unwrap_or(ended)
     }
 
     /// Redirects spokes to other replicas, drains connections and closes the log.
@@ -169,7 +169,7 @@ impl Running {
         if !self.acceptor.is_finished() {
             let _ = self.acceptor.await;
         }
-        for task in &self.others {
+        for task in &self.tasks {
             task.abort();
         }
         self.leader.abort();
@@ -196,20 +196,20 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let address = listener.local_addr()?;
     let addresses = advertised(&identity.hub.advertise, address);
     let fleet = Replicated::new(Fleet::new(&identity.hub.hub_id));
-    let peers = Peers::new(Arc::clone(&identity.authority));
+    let peers = PeerConnections::new(Arc::clone(&identity.authority));
     let options = Options { timeouts: args.timeouts.into(), ..Options::default() };
     let raft = Raft::open(&dir.raft(), fleet, peers.clone(), options).await?;
-    sources::check_root(State::of(&raft.applied().borrow()).fleet(), &args)?;
+    sources::check_root(FleetState::of(&raft.applied().borrow()).fleet(), &args)?;
     let replicas = Replicas::new(raft.clone(), peers, addresses);
     let metrics = Arc::new(Metrics::default());
-    let bodies = Arc::new(Bodies::new(Arc::new(store)));
-    let node = Arc::new(Node::new(Arc::clone(&bodies)));
+    let bodies = Arc::new(BodyCache::new(Arc::new(store)));
+    let status = Arc::new(StatusStore::new(Arc::clone(&bodies)));
     let (leader, handle) =
-        Leader::new(raft.clone(), replicas.clone(), Arc::clone(&bodies), Arc::clone(&node), Arc::clone(&metrics));
+        Leader::new(raft.clone(), replicas.clone(), Arc::clone(&bodies), Arc::clone(&status), Arc::clone(&metrics));
     let (stop, stopped) = watch::channel(false);
     let hub = Arc::new(Hub {
         identity,
-        node,
+        status,
         bodies,
         applied: raft.applied(),
         raft,
@@ -217,11 +217,11 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
         leader: handle,
         renderer: Arc::new(renderer(&args, &dir)),
         metrics: Arc::clone(&metrics),
-        attaches: Rate::new(limits::ATTACHES_PER_SEC_MAX, Instant::now()),
-        enrolments: Rate::new(limits::ENROLMENTS_PER_SEC_MAX, Instant::now()),
-        fetches: Room::default(),
+        attaches: RateLimiter::new(limits::ATTACHES_PER_SEC_MAX, Instant::now()),
+        enrolments: RateLimiter::new(limits::ENROLMENTS_PER_SEC_MAX, Instant::now()),
+        fetches: FetchLimiter::default(),
         rendering: Arc::new(Semaphore::new(limits::RENDER_BATCHES_KIB_MAX as usize)),
-        pokes: Pokes::default(),
+        triggers: Triggers::default(),
         stop: stopped.clone(),
     });
     let metrics_address = match args.metrics {
@@ -239,7 +239,7 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let leader = tokio::spawn(leader.run());
     let (tls, fresh) = certificates(&hub)?;
     let acceptor = Acceptor::new(tls, &hub.identity.hub.hub_id, routes(&hub)?, tls::Limits::default(), metrics);
-    let others = vec![
+    let tasks = vec![
         tokio::spawn(fresh),
         tokio::spawn(spokes::dispatch(Arc::clone(&hub))),
         tokio::spawn(gc::run(Arc::clone(&hub))),
@@ -251,11 +251,11 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     ];
     let acceptor = tokio::spawn(acceptor.serve(listener, stopped));
     info!(%address, hub_id = hub.identity.hub.hub_id, "serving");
-    Ok(Running { address, metrics_address, hooks_address, hub, stop, acceptor, leader, others, _lock: lock })
+    Ok(Running { address, metrics_address, hooks_address, hub, stop, acceptor, leader, tasks, _lock: lock })
 }
 
 /// Locks the directory, retrying briefly: a child that the previous process was forking may still hold the lock.
-fn claim(dir: &Dir) -> io::Result<std::fs::File> {
+fn lock_dir(dir: &Dir) -> io::Result<std::fs::File> {
     const WAIT: Duration = Duration::from_millis(50);
     let mut remaining = Duration::from_secs(limits::CLAIM_SECS_MAX);
     loop {
@@ -272,7 +272,7 @@ fn claim(dir: &Dir) -> io::Result<std::fs::File> {
 fn open(dir: &Dir) -> anyhow::Result<(std::fs::File, Identity, Store)> {
     // Check before locking, because the lock file would make an empty directory non-empty.
     crate::identity::HubFile::load(dir)?;
-    let lock = claim(dir).with_context(|| format!("lock {}", dir.root().display()))?;
+    let lock = lock_dir(dir).with_context(|| format!("lock {}", dir.root().display()))?;
     let identity = Identity::load(dir, &SealingKey::load(&dir.sealing_key())?)?;
     let store = Store::open(&dir.bodies(), SealingKey::load(&dir.sealing_key())?)?;
     Ok((lock, identity, store))
@@ -319,14 +319,14 @@ fn advertised(addresses: &[String], bound: SocketAddr) -> Vec<String> {
         .collect()
 }
 
-type Fresh = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
+type Renewal = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
 
-fn certificates(hub: &Hub) -> anyhow::Result<(Arc<rustls::ServerConfig>, Fresh)> {
+fn certificates(hub: &Hub) -> anyhow::Result<(Arc<rustls::ServerConfig>, Renewal)> {
     let authority: &Arc<Authority> = &hub.identity.authority;
     let hosts = hosts(&hub.identity.hub.advertise)?;
     let (certificate, renew_at) = Certificate::make(authority, &hosts, SystemTime::now())?;
     let tls = tls::config(authority, Arc::clone(&certificate))?;
-    Ok((tls, Box::pin(certificate.keep_fresh(Arc::clone(authority), hosts, renew_at))))
+    Ok((tls, Box::pin(certificate.keep_current(Arc::clone(authority), hosts, renew_at))))
 }
 
 fn routes(hub: &Arc<Hub>) -> anyhow::Result<Routes> {

@@ -9,11 +9,11 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use hub_core::source::catalog::Span;
 use proto_model::limits;
 
-use crate::api::webhooks::Files;
+use crate::api::webhooks::TlsFiles;
 use crate::identity::Role;
 
 /// Subcommand names. `run` is the default.
-const VERBS: &[&str] = &["init", "join", "run", "operator", "restore", "recover", "help"];
+const SUBCOMMANDS: &[&str] = &["init", "join", "run", "operator", "restore", "recover", "help"];
 
 /// The hub of a Drover fleet: reads Git and streams the desired state to the spokes.
 #[derive(Debug, Parser)]
@@ -26,7 +26,7 @@ pub struct Cli {
     #[arg(long, global = true, hide = true, value_name = "PID")]
     pub die_with_parent: Option<u32>,
     #[command(subcommand)]
-    pub verb: Verb,
+    pub command: Command,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -38,7 +38,7 @@ pub enum LogFormat {
 }
 
 #[derive(Debug, Subcommand)]
-pub enum Verb {
+pub enum Command {
     /// Create a new hub: its id, CA, keys and the first administrator's context file.
     Init(Init),
     /// Create the data directory of an additional replica, using a token from `drover hub add`.
@@ -154,7 +154,7 @@ pub struct Run {
     pub hooks: Option<SocketAddr>,
     /// Serve webhooks over TLS with this certificate chain and key (PEM files).
     #[arg(long, value_name = "CERT,KEY", value_parser = files, requires = "hooks")]
-    pub hooks_tls: Option<Files>,
+    pub hooks_tls: Option<TlsFiles>,
     /// File containing the webhook secrets for --source, one per line.
     #[arg(long, value_name = "FILE")]
     pub hook_secret_file: Option<PathBuf>,
@@ -203,10 +203,10 @@ pub struct Operator {
     pub context: PathBuf,
 }
 
-fn files(text: &str) -> Result<Files, String> {
+fn files(text: &str) -> Result<TlsFiles, String> {
     let parts = text.split_once(',').filter(|(certificate, key)| !certificate.is_empty() && !key.is_empty());
     let (certificate, key) = parts.ok_or("expected two comma-separated files, such as `tls.crt,tls.key`")?;
-    Ok(Files { certificate: certificate.into(), key: key.into() })
+    Ok(TlsFiles { certificate: certificate.into(), key: key.into() })
 }
 
 fn poll(text: &str) -> Result<Duration, String> {
@@ -219,14 +219,13 @@ fn poll(text: &str) -> Result<Duration, String> {
 
 /// Inserts `run` if the arguments contain no subcommand.
 #[must_use]
-pub fn with_verb(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+pub fn with_default_command(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = arguments.into_iter().collect();
     let exit_flags = ["-h", "--help", "-V", "--version"];
-    let has_verb = arguments
-        .iter()
-        .skip(1)
-        .any(|argument| argument.to_str().is_some_and(|text| VERBS.contains(&text) || exit_flags.contains(&text)));
-    if !has_verb && arguments.len() > 1 {
+    let has_command = arguments.iter().skip(1).any(|argument| {
+        argument.to_str().is_some_and(|text| SUBCOMMANDS.contains(&text) || exit_flags.contains(&text))
+    });
+    if !has_command && arguments.len() > 1 {
         arguments.insert(1, "run".into());
     }
     arguments
@@ -239,24 +238,24 @@ mod tests {
     use super::*;
 
     fn parse(line: &str) -> Result<Cli, clap::Error> {
-        Cli::try_parse_from(with_verb(line.split(' ').map(OsString::from)))
+        Cli::try_parse_from(with_default_command(line.split(' ').map(OsString::from)))
     }
 
     #[test]
     fn defaults_to_run() {
-        let Verb::Run(run) = parse("drover-hub --dir d --source /r --print-ready").unwrap().verb else {
+        let Command::Run(run) = parse("drover-hub --dir d --source /r --print-ready").unwrap().command else {
             panic!("unexpected subcommand");
         };
         assert_eq!(run.reference, "main");
         assert!(run.print_ready);
         let cli = parse("drover-hub --die-with-parent=7 --dir d").unwrap();
-        assert!(cli.die_with_parent == Some(7) && matches!(cli.verb, Verb::Run(_)));
+        assert!(cli.die_with_parent == Some(7) && matches!(cli.command, Command::Run(_)));
     }
 
     #[test]
     fn parses_subcommands_and_rejects_incomplete_ones() {
         let cli = parse("drover-hub init --dir d --advertise a:1,b:2").unwrap();
-        let Verb::Init(init) = cli.verb else { panic!("unexpected subcommand") };
+        let Command::Init(init) = cli.command else { panic!("unexpected subcommand") };
         assert_eq!(init.advertise, ["a:1", "b:2"]);
         assert!(parse("drover-hub init --dir d").is_err());
         assert!(parse("drover-hub operator --dir d --name n --role root --context c").is_err());
@@ -268,15 +267,15 @@ mod tests {
     #[test]
     fn parses_restore_and_recover() {
         let cli = parse("drover-hub restore --dir d --advertise a:1 backup.tar.zst").unwrap();
-        assert!(matches!(cli.verb, Verb::Restore(args) if args.backup.as_os_str() == "backup.tar.zst"));
-        assert!(matches!(parse("drover-hub recover --dir d").unwrap().verb, Verb::Recover(_)));
+        assert!(matches!(cli.command, Command::Restore(args) if args.backup.as_os_str() == "backup.tar.zst"));
+        assert!(matches!(parse("drover-hub recover --dir d").unwrap().command, Command::Recover(_)));
         assert!(parse("drover-hub restore --dir d --advertise a:1").is_err());
     }
 
     #[test]
     fn parses_webhook_and_poll_options() {
-        let run = |line: &str| match parse(&format!("drover-hub --dir d {line}")).map(|cli| cli.verb) {
-            Ok(Verb::Run(run)) => Some(run),
+        let run = |line: &str| match parse(&format!("drover-hub --dir d {line}")).map(|cli| cli.command) {
+            Ok(Command::Run(run)) => Some(run),
             _ => None,
         };
         let tls = run("--hooks 127.0.0.1:0 --hooks-tls a.pem,b.key").and_then(|run| run.hooks_tls).unwrap();

@@ -6,32 +6,32 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use proto_model::limits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-pub struct Room {
+pub struct FetchLimiter {
     all: Arc<Semaphore>,
     /// Semaphores of the hosts that have a running or waiting fetch.
     hosts: Mutex<BTreeMap<String, Weak<Semaphore>>>,
 }
 
 /// Permission for one fetch, released on drop.
-pub struct Place {
+pub struct FetchPermit {
     _all: OwnedSemaphorePermit,
     _host: OwnedSemaphorePermit,
 }
 
-impl Default for Room {
+impl Default for FetchLimiter {
     fn default() -> Self {
         Self { all: Arc::new(Semaphore::new(limits::FETCHES_MAX)), hosts: Mutex::default() }
     }
 }
 
-impl Room {
+impl FetchLimiter {
     /// Waits for a per-host permit, in FIFO order, and then for a global one. The semaphores are never closed, so this
     /// never returns `None`.
-    pub async fn enter(&self, host: &str) -> Option<Place> {
+    pub async fn acquire(&self, host: &str) -> Option<FetchPermit> {
         let own = self.of(host);
         let host = own.acquire_owned().await.ok()?;
         let all = Arc::clone(&self.all).acquire_owned().await.ok()?;
-        Some(Place { _all: all, _host: host })
+        Some(FetchPermit { _all: all, _host: host })
     }
 
     fn of(&self, host: &str) -> Arc<Semaphore> {
@@ -55,8 +55,8 @@ mod tests {
     use super::*;
 
     /// A permit, if one is available immediately.
-    fn enters(limiter: &Room, host: &str) -> Option<Place> {
-        match pin!(limiter.enter(host)).poll(&mut Context::from_waker(Waker::noop())) {
+    fn try_acquire(limiter: &FetchLimiter, host: &str) -> Option<FetchPermit> {
+        match pin!(limiter.acquire(host)).poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(permit) => permit,
             Poll::Pending => None,
         }
@@ -64,17 +64,17 @@ mod tests {
 
     #[test]
     fn hanging_host_does_not_block_others() {
-        let limiter = Room::default();
-        let mut hanging: Vec<Place> = (0..60).filter_map(|_| enters(&limiter, "hangs")).collect();
+        let limiter = FetchLimiter::default();
+        let mut hanging: Vec<FetchPermit> = (0..60).filter_map(|_| try_acquire(&limiter, "hangs")).collect();
         assert_eq!(hanging.len(), limits::FETCHES_PER_HOST_MAX);
-        let others: Vec<Place> = (0..60).filter_map(|n| enters(&limiter, &format!("{n}"))).collect();
+        let others: Vec<FetchPermit> = (0..60).filter_map(|n| try_acquire(&limiter, &format!("{n}"))).collect();
         assert_eq!(hanging.len() + others.len(), limits::FETCHES_MAX);
         // A finished fetch frees one permit for its host.
         drop(hanging.pop());
-        let next = enters(&limiter, "hangs");
-        assert!(next.is_some() && enters(&limiter, "hangs").is_none());
+        let next = try_acquire(&limiter, "hangs");
+        assert!(next.is_some() && try_acquire(&limiter, "hangs").is_none());
         drop((next, others, hanging));
-        assert!(enters(&limiter, "hangs").is_some());
+        assert!(try_acquire(&limiter, "hangs").is_some());
         assert_eq!(limiter.hosts.lock().unwrap().len(), 1, "idle hosts are dropped");
     }
 }

@@ -7,8 +7,8 @@ use std::time::SystemTime;
 
 use anyhow::Context as _;
 use clap::Parser as _;
-use hub_server::args::{Cli, LogFormat, Restore, Verb, with_verb};
-use hub_server::backup::{self, Back};
+use hub_server::args::{Cli, Command, LogFormat, Restore, with_default_command};
+use hub_server::backup::{self, RestoreSummary};
 use hub_server::identity;
 use hub_server::replicas::{self, ReplicaToken};
 use hub_server::storage::data_dir::Dir;
@@ -21,7 +21,7 @@ fn main() -> ExitCode {
     if let Some(code) = hub_git::child_main().or_else(hub_render::child_main) {
         return code;
     }
-    let cli = Cli::parse_from(with_verb(std::env::args_os()));
+    let cli = Cli::parse_from(with_default_command(std::env::args_os()));
     log_to_stderr(cli.log_format);
     if let Some(parent) = cli.die_with_parent {
         die_with(parent);
@@ -30,7 +30,7 @@ fn main() -> ExitCode {
         .enable_all()
         .build()
         .context("start the runtime")
-        .and_then(|runtime| runtime.block_on(carry_out(cli.verb)));
+        .and_then(|runtime| runtime.block_on(run(cli.command)));
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -40,25 +40,25 @@ fn main() -> ExitCode {
     }
 }
 
-async fn carry_out(verb: Verb) -> anyhow::Result<()> {
-    match verb {
-        Verb::Init(args) => {
+async fn run(command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::Init(args) => {
             let dir = Dir::new(&args.dir);
             let created = identity::init(&dir, &args.advertise, args.context.as_deref(), SystemTime::now()).await?;
             print_line(&serde_json::json!({"hub_id": created.hub_id, "context": created.context}));
             Ok(())
         }
-        Verb::Join(args) => {
+        Command::Join(args) => {
             let text = if args.token == "-" { read_line()? } else { args.token };
             let hub_id = replicas::join(&Dir::new(&args.dir), &args.advertise, &ReplicaToken::parse(&text)?).await?;
             print_line(&serde_json::json!({"hub_id": hub_id}));
             Ok(())
         }
-        Verb::Operator(args) => {
+        Command::Operator(args) => {
             let dir = Dir::new(&args.dir);
             Ok(identity::operator(&dir, &args.name, args.role, &args.context, SystemTime::now())?)
         }
-        Verb::Restore(Restore { backup, dir, advertise, context }) => {
+        Command::Restore(Restore { backup, dir, advertise, context }) => {
             let work = move || {
                 let dir = Dir::new(&dir);
                 let read: Box<dyn Read> = match backup.as_os_str() == "-" {
@@ -67,13 +67,13 @@ async fn carry_out(verb: Verb) -> anyhow::Result<()> {
                 };
                 anyhow::Ok(backup::restore(&dir, &advertise, context.as_deref(), read)?)
             };
-            back(spawn_blocking(work).await.context("restoring panicked")??)
+            print_summary(spawn_blocking(work).await.context("restoring panicked")??)
         }
-        Verb::Recover(args) => {
+        Command::Recover(args) => {
             let work = move || backup::recover(&Dir::new(&args.dir));
-            back(spawn_blocking(work).await.context("recovering panicked")??)
+            print_summary(spawn_blocking(work).await.context("recovering panicked")??)
         }
-        Verb::Run(args) => {
+        Command::Run(args) => {
             let print_ready = args.print_ready;
             let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
             let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
@@ -98,7 +98,7 @@ async fn carry_out(verb: Verb) -> anyhow::Result<()> {
     }
 }
 
-fn back(hub: Back) -> anyhow::Result<()> {
+fn print_summary(hub: RestoreSummary) -> anyhow::Result<()> {
     print_line(&serde_json::to_value(hub)?);
     tracing::info!("deployments are paused until an operator runs `drover hub resume`");
     Ok(())

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 /// Allows `per_sec` events per second, with a burst of one second's worth.
 #[derive(Debug)]
-pub struct Rate {
+pub struct RateLimiter {
     per_sec: f64,
     state: Mutex<(f64, Instant)>,
 }
 
-impl Rate {
+impl RateLimiter {
     #[must_use]
     pub fn new(per_sec: u32, now: Instant) -> Self {
         Self { per_sec: f64::from(per_sec), state: Mutex::new((f64::from(per_sec), now)) }
@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn bucket_refills_up_to_one_second_of_tokens() {
         let start = Instant::now();
-        let rate = Rate::new(3, start);
+        let rate = RateLimiter::new(3, start);
         let taken = |at| (0..10).filter(|_| rate.take(at)).count();
         assert_eq!(taken(start), 3);
         assert_eq!(taken(start + Duration::from_millis(400)), 1);

@@ -19,7 +19,7 @@ use tokio_rustls::client::TlsStream;
 use tonic::service::Routes;
 
 const HUB: &str = "0123456789abcdef0123456789abcdef";
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Server {
     authority: Authority,
@@ -79,7 +79,7 @@ async fn is_served(stream: &mut TlsStream<TcpStream>) -> bool {
         return false;
     }
     let mut head = [0; 9];
-    let read = timeout(PATIENCE, stream.read_exact(&mut head)).await.expect("a response or EOF");
+    let read = timeout(TIMEOUT, stream.read_exact(&mut head)).await.expect("a response or EOF");
     read.is_ok() && head[3] == 4
 }
 
@@ -87,7 +87,7 @@ async fn is_served(stream: &mut TlsStream<TcpStream>) -> bool {
 async fn is_closed(mut socket: TcpStream) {
     let mut bytes = [0; 64];
     loop {
-        let read = timeout(PATIENCE, socket.read(&mut bytes)).await.expect("the server closes");
+        let read = timeout(TIMEOUT, socket.read(&mut bytes)).await.expect("the server closes");
         if matches!(read, Ok(0) | Err(_)) {
             return;
         }
@@ -114,7 +114,7 @@ async fn idle_clients_release_handshake_slots_after_timeout() {
         silent.push(TcpStream::connect(server.address).await.unwrap());
     }
     let connector = client(&server.authority, None);
-    let late = timeout(PATIENCE, connect(&connector, server.address)).await;
+    let late = timeout(TIMEOUT, connect(&connector, server.address)).await;
     assert!(is_served(&mut late.expect("a handshake slot is freed").unwrap()).await);
     assert!(server.metrics.handshakes_failed.get() >= 1, "an idle client must time out first");
 }
@@ -130,14 +130,14 @@ async fn closes_connections_that_send_no_request() {
     assert!(is_served(&mut http2).await);
     for mut idle in [silent, http2] {
         let mut rest = Vec::new();
-        timeout(PATIENCE, idle.read_to_end(&mut rest)).await.expect("the server closes").ok();
+        timeout(TIMEOUT, idle.read_to_end(&mut rest)).await.expect("the server closes").ok();
     }
     let all_gone = async {
         while server.metrics.connections.get() > 0 {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, all_gone).await.expect("the connections are released");
+    timeout(TIMEOUT, all_gone).await.expect("the connections are released");
 }
 
 #[tokio::test]
@@ -159,7 +159,7 @@ async fn closes_connections_above_the_limit() {
             }
         }
     };
-    timeout(PATIENCE, next).await.expect("a connection slot is freed");
+    timeout(TIMEOUT, next).await.expect("a connection slot is freed");
 }
 
 #[tokio::test]
@@ -197,5 +197,5 @@ async fn connections_end_when_the_hub_stops() {
     assert!(is_served(&mut stream).await);
     server.stop.send_replace(true);
     let mut rest = Vec::new();
-    timeout(PATIENCE, stream.read_to_end(&mut rest)).await.expect("the server closes").ok();
+    timeout(TIMEOUT, stream.read_to_end(&mut rest)).await.expect("the server closes").ok();
 }

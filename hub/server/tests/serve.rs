@@ -194,10 +194,10 @@ async fn newer_stream_displaces_older_and_stale_token_is_quarantined() {
     // A message in the new session confirms that the spoke has the new token.
     let root =
         proto_model::assign::root(&spoke.entries.iter().map(|(name, one)| (name.clone(), one.digest())).collect());
-    second.say(&ToHub::Ack { generation: 0, root }).await;
+    second.send(&ToHub::Ack { generation: 0, root }).await;
     for report in spoke.reports.values_mut() {
         report.drifted = true;
-        second.say(&ToHub::Report(report.clone())).await;
+        second.send(&ToHub::Report(report.clone())).await;
     }
     world.status_until(|status| status.clusters[0].bundles.iter().any(|bundle| bundle.drifted)).await;
 
@@ -266,8 +266,8 @@ async fn concurrent_diffs_share_one_spoke_request() {
         // A concurrent request for the same bundle shares the response, and a response with an unknown id is ignored.
         let second = tokio::spawn(diff("a", "main/web"));
         tokio::time::sleep(Duration::from_secs(1)).await;
-        stream.say(&ToHub::Answer(Answer { id: id + 7, outcome: Err("not this one".into()) })).await;
-        stream.say(&ToHub::Answer(Answer { id, outcome: Ok(found) })).await;
+        stream.send(&ToHub::Answer(Answer { id: id + 7, outcome: Err("not this one".into()) })).await;
+        stream.send(&ToHub::Answer(Answer { id, outcome: Ok(found) })).await;
         second.await.unwrap().unwrap().into_inner()
     };
     let (first, second) = tokio::join!(diff("a", "main/web"), answers);
@@ -278,7 +278,7 @@ async fn concurrent_diffs_share_one_spoke_request() {
 
     let refuses = async {
         let ToSpoke::Ask { id, .. } = stream.next().await else { panic!("expected a diff request") };
-        stream.say(&ToHub::Answer(Answer { id, outcome: Err("it may not".into()) })).await;
+        stream.send(&ToHub::Answer(Answer { id, outcome: Err("it may not".into()) })).await;
     };
     let (refused, ()) = tokio::join!(diff("a", "main/web"), refuses);
     assert!(refused.unwrap_err().message().contains("refused the diff: it may not"));

@@ -108,9 +108,9 @@ impl Enroll for Service {
     }
 }
 
-fn refused(refused: Refused) -> Status {
+fn refused(refused: CommandError) -> Status {
     match refused {
-        Refused::Because(reason) => Status::failed_precondition(reason),
+        CommandError::Rejected(reason) => Status::failed_precondition(reason),
         other => Status::unavailable(other.to_string()),
     }
 }

@@ -87,14 +87,14 @@ impl Peer for Service {
 
     async fn lacks(&self, request: Request<Digests>) -> Answer<Digests> {
         self.replica(&request)?;
-        let digests = bodies::domain(request.get_ref())?;
+        let digests = bodies::decode_digests(request.get_ref())?;
         // Pin the bodies until the entry that references them arrives.
-        self.hub.bodies.keep(digests.iter().copied());
+        self.hub.bodies.pin(digests.iter().copied());
         let hub = Arc::clone(&self.hub);
         let missing = tokio::task::spawn_blocking(move || hub.bodies.store().missing(digests)).await;
         let missing = missing.map_err(|_| Status::internal("checking for missing bodies panicked"))?;
         let missing = missing.map_err(|error| Status::unavailable(error.to_string()))?;
-        Ok(Response::new(bodies::wire(&missing)))
+        Ok(Response::new(bodies::encode_digests(&missing)))
     }
 
     async fn put(&self, request: Request<Streaming<Body>>) -> Answer<PutResponse> {
@@ -107,7 +107,7 @@ impl Peer for Service {
 
     async fn fetch(&self, request: Request<Digests>) -> Answer<Self::FetchStream> {
         self.replica(&request)?;
-        let digests = bodies::domain(request.get_ref())?;
+        let digests = bodies::decode_digests(request.get_ref())?;
         let found = bodies::read(Arc::clone(&self.hub.bodies), digests);
         Ok(Response::new(Box::pin(ReceiverStream::new(found).map(Ok))))
     }
@@ -138,7 +138,7 @@ impl Peer for Service {
         };
         let outcome = match done {
             Ok(done) => Outcome::Done(Done { applied_index: done.index, message: done.message }),
-            Err(Refused::Because(reason)) => Outcome::Refused(reason),
+            Err(CommandError::Rejected(reason)) => Outcome::Refused(reason),
             Err(other) => return Err(Status::unavailable(other.to_string())),
         };
         Ok(Response::new(CommandResponse { outcome: Some(outcome) }))
@@ -190,7 +190,7 @@ impl Peer for Service {
         self.replica(&request)?;
         let diff = DiffRequest::decode(request.into_inner().request);
         let diff = diff.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let response = control::ask_here(&self.hub, &diff).await?;
+        let response = control::diff_local(&self.hub, &diff).await?;
         Ok(Response::new(AskResponse { response: response.encode_to_vec().into() }))
     }
 }

@@ -17,12 +17,12 @@ use crate::storage::gc;
 use crate::storage::state_machine::State;
 
 /// Writes a backup of `state` and returns the number of bodies in it. Blocks.
-pub fn write(hub: &Hub, state: &State, out: impl Write) -> Result<usize, Error> {
+pub fn write(hub: &Hub, state: &FleetState, out: impl Write) -> Result<usize, Error> {
     let store = hub.bodies.store();
     let missing = gc::missing(state.fleet(), store)?;
     if !missing.is_empty() {
-        missing.iter().for_each(|digest| hub.bodies.want(*digest));
-        return Err(Error::Lacks(missing.len()));
+        missing.iter().for_each(|digest| hub.bodies.mark_missing(*digest));
+        return Err(Error::MissingBodies(missing.len()));
     }
     let about = About {
         version: VERSION,
@@ -44,7 +44,9 @@ pub fn write(hub: &Hub, state: &State, out: impl Write) -> Result<usize, Error> 
     let needed = gc::needed(state.fleet(), store)?;
     for digest in &needed {
         // A body can be garbage collected while the backup runs. A retry uses a newer state that does not reference it.
-        let (Some(kind), Some(body)) = (store.kind(digest)?, store.get(digest)?) else { return Err(Error::Lacks(1)) };
+        let (Some(kind), Some(body)) = (store.kind(digest)?, store.get(digest)?) else {
+            return Err(Error::MissingBodies(1));
+        };
         archive.add(&body_path(kind, digest), &body).map_err(failed)?;
     }
     archive.add(END, needed.len().to_string().as_bytes()).map_err(failed)?;
@@ -70,11 +72,11 @@ impl<W: Write> Archive<W> {
 
 /// Streams a backup in chunks, at the pace of the client.
 #[must_use]
-pub fn send(hub: &Arc<Hub>, state: State) -> mpsc::Receiver<Result<BackupPart, Status>> {
+pub fn send(hub: &Arc<Hub>, state: FleetState) -> mpsc::Receiver<Result<BackupPart, Status>> {
     let (out, parts) = mpsc::channel(limits::BACKUP_PARTS_WAITING_MAX);
     let hub = Arc::clone(hub);
     spawn_blocking(move || {
-        let parts = Parts { out: out.clone(), part: Vec::with_capacity(limits::BACKUP_PART_BYTES) };
+        let parts = ChunkWriter { out: out.clone(), part: Vec::with_capacity(limits::BACKUP_PART_BYTES) };
         match write(&hub, &state, parts) {
             Ok(bodies) => info!(bodies, entry = state.index, "sent a backup"),
             // The client may have disconnected.
@@ -85,12 +87,12 @@ pub fn send(hub: &Arc<Hub>, state: State) -> mpsc::Receiver<Result<BackupPart, S
 }
 
 /// Buffers writes into stream messages.
-struct Parts {
+struct ChunkWriter {
     out: mpsc::Sender<Result<BackupPart, Status>>,
     part: Vec<u8>,
 }
 
-impl Write for Parts {
+impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let free = limits::BACKUP_PART_BYTES - self.part.len();
         let (chunk, _) = bytes.split_at(free.min(bytes.len()));

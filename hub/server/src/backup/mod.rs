@@ -56,13 +56,13 @@ pub enum Error {
     #[error("{what}: {source}")]
     Io { what: String, source: std::io::Error },
     #[error("this replica is still fetching {0} bodies that the backup needs; try again, or use another replica")]
-    Lacks(usize),
+    MissingBodies(usize),
     #[error(transparent)]
     Store(#[from] hub_store::StoreError),
     #[error("the replica in {} has an empty log; recover from another replica, or restore a backup", .0.display())]
     Empty(PathBuf),
     #[error("incomplete or corrupt backup: {0}; take a new backup")]
-    Broken(String),
+    Corrupt(String),
     #[error("the backup was written by a newer version (format {0}, this version reads {VERSION}); upgrade drover-hub")]
     TooNew(u32),
     #[error(transparent)]
@@ -72,12 +72,12 @@ pub enum Error {
     #[error(transparent)]
     Log(#[from] hub_raft::InitError),
     #[error(transparent)]
-    Left(#[from] hub_raft::OpenError),
+    OpenLog(#[from] hub_raft::OpenError),
 }
 
 /// The result of `restore` or `recover`, printed as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Back {
+pub struct RestoreSummary {
     pub hub_id: String,
     /// The first administrator's new context file; `None` if the existing ones stay valid.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -8,7 +8,7 @@ use hub_core::state::Fleet;
 use hub_store::{SealingKey, Store};
 use proto_model::limits;
 
-use super::{Back, Error, io};
+use super::{Error, RestoreSummary, io};
 use crate::identity::{self, HubFile};
 use crate::status;
 use crate::storage::data_dir::{Dir, sync_dir};
@@ -17,7 +17,7 @@ use crate::storage::state_machine::Replicated;
 
 /// Makes this directory the hub's only replica, under a new id, and keeps the old log beside the new one. Safe to run
 /// again after a crash. Blocks.
-pub fn recover(dir: &Dir) -> Result<Back, Error> {
+pub fn recover(dir: &Dir) -> Result<RestoreSummary, Error> {
     let hub_id = HubFile::load(dir)?.hub_id;
     let _lock = dir.lock().map_err(io(format!("lock {}", dir.root().display())))?;
     let (log, next) = (dir.raft(), dir.root().join("raft.next"));
@@ -34,18 +34,18 @@ pub fn recover(dir: &Dir) -> Result<Back, Error> {
         remove(&next)?;
         let index = stored.index + limits::RECOVERY_ENTRIES_LEFT_OUT;
         hub_raft::found_with(&next, &fleet.encode(), (fleet.epoch, index), stored.replicas)?;
-        let old_log = aside(dir);
+        let old_log = old_log_path(dir);
         fs::rename(&log, &old_log).map_err(io(format!("move {} aside", log.display())))?;
     }
     fs::rename(&next, &log).map_err(io(format!("move {} into place", next.display())))?;
     sync_dir(dir.root()).map_err(io(format!("write {}", dir.root().display())))?;
     let fleet = hub_raft::read(&log, Replicated::new(Fleet::new(&hub_id)))?.machine.into_fleet();
     let state_unix_millis = fleet.recovery.as_ref().map_or(0, |recovery| recovery.state_unix_millis);
-    Ok(Back { hub_id, context: None, state_unix_millis, clusters: fleet.clusters.len() })
+    Ok(RestoreSummary { hub_id, context: None, state_unix_millis, clusters: fleet.clusters.len() })
 }
 
 /// An unused path for the old log, so that logs from earlier recoveries are kept.
-fn aside(dir: &Dir) -> PathBuf {
+fn old_log_path(dir: &Dir) -> PathBuf {
     let names = std::iter::once("raft.before".to_owned()).chain((2..).map(|number| format!("raft.before.{number}")));
     let mut paths = names.map(|name| dir.root().join(name));
     paths.find(|path| !path.exists()).unwrap_or_else(|| dir.root().join("raft.before"))

@@ -9,7 +9,7 @@ use hub_store::{Kind, SealingKey, Store};
 use proto_model::{Digest, limits};
 use zeroize::Zeroizing;
 
-use super::{ABOUT, AUTHORITY, AUTHORITY_KEY, About, BODIES, Back, END, Error, FLEET, MAC_KEY, VERSION};
+use super::{ABOUT, AUTHORITY, AUTHORITY_KEY, About, BODIES, END, Error, FLEET, MAC_KEY, RestoreSummary, VERSION};
 use crate::identity::{self, Keys};
 use crate::status;
 use crate::storage::data_dir::Dir;
@@ -17,7 +17,12 @@ use crate::storage::gc;
 
 /// Creates the directory of a single-replica hub from a backup. Everything is durable on return; an interrupted run
 /// leaves the init marker behind. Blocks.
-pub fn restore(dir: &Dir, advertise: &[String], context: Option<&Path>, backup: impl Read) -> Result<Back, Error> {
+pub fn restore(
+    dir: &Dir,
+    advertise: &[String],
+    context: Option<&Path>,
+    backup: impl Read,
+) -> Result<RestoreSummary, Error> {
     identity::begin(dir, advertise)?;
     let sealing = SealingKey::create(&dir.sealing_key()).map_err(identity::Error::from)?;
     let store_key = SealingKey::load(&dir.sealing_key()).map_err(identity::Error::from)?;
@@ -27,7 +32,7 @@ pub fn restore(dir: &Dir, advertise: &[String], context: Option<&Path>, backup: 
     let fleet = Fleet::decode(&parts.fleet)?;
     let missing = gc::missing(&fleet, &store)?.len();
     if fleet.hub_id != about.hub_id || missing > 0 {
-        return Err(Error::Broken(format!("{missing} bodies are missing, or the hub ids do not match")));
+        return Err(Error::Corrupt(format!("{missing} bodies are missing, or the hub ids do not match")));
     }
     let replicas = about.replicas.iter().filter_map(|id| u64::from_str_radix(id, 16).ok()).collect();
     let (state_unix_millis, clusters) = (fleet.at_unix_millis, fleet.clusters.len());
@@ -37,11 +42,11 @@ pub fn restore(dir: &Dir, advertise: &[String], context: Option<&Path>, backup: 
     let keys = Keys { authority: parts.authority_key, mac: parts.mac_key };
     let restored = identity::Restored { hub_id: &about.hub_id, roots: &parts.roots, keys: &keys };
     let context = identity::restore(dir, advertise, &restored, &sealing, context, SystemTime::now())?;
-    Ok(Back { hub_id: about.hub_id, context: Some(context), state_unix_millis, clusters })
+    Ok(RestoreSummary { hub_id: about.hub_id, context: Some(context), state_unix_millis, clusters })
 }
 
 /// The content of a backup, except its bodies.
-struct Parts {
+struct Contents {
     about: About,
     roots: Vec<u8>,
     authority_key: Zeroizing<Vec<u8>>,
@@ -50,22 +55,22 @@ struct Parts {
 }
 
 /// Reads a backup and writes its bodies to `store`.
-fn read(backup: impl Read, store: &Store) -> Result<Parts, Error> {
-    let corrupt = |source: std::io::Error| Error::Broken(source.to_string());
+fn read(backup: impl Read, store: &Store) -> Result<Contents, Error> {
+    let corrupt = |source: std::io::Error| Error::Corrupt(source.to_string());
     let mut archive = tar::Archive::new(zstd::Decoder::new(backup).map_err(corrupt)?);
     let (mut about, mut rest) = (None, std::collections::BTreeMap::new());
-    let mut bodies = Bodies { store, batch: Vec::new(), bytes: 0, count: 0 };
+    let mut bodies = BodyBatch { store, batch: Vec::new(), bytes: 0, count: 0 };
     for entry in archive.entries().map_err(corrupt)? {
         let mut entry = entry.map_err(corrupt)?;
         let path = entry.path().map_err(corrupt)?.to_string_lossy().into_owned();
         let max = if path == FLEET { limits::BACKUP_FLEET_BYTES_MAX } else { limits::BODY_BYTES_MAX as u64 };
         if entry.size() > max {
-            return Err(Error::Broken(format!("{path} is larger than {max} bytes")));
+            return Err(Error::Corrupt(format!("{path} is larger than {max} bytes")));
         }
         let mut content = Vec::new();
         entry.read_to_end(&mut content).map_err(corrupt)?;
         match path.strip_prefix(BODIES) {
-            Some(location) => bodies.take(location, content)?,
+            Some(location) => bodies.add(location, content)?,
             None if path == ABOUT => about = Some(read_about(&content)?),
             None => drop(rest.insert(path, Zeroizing::new(content))),
         }
@@ -73,13 +78,13 @@ fn read(backup: impl Read, store: &Store) -> Result<Parts, Error> {
     bodies.store()?;
     // The zstd checksum comes after the end of the tar archive.
     std::io::copy(&mut archive.into_inner(), &mut std::io::sink()).map_err(corrupt)?;
-    let mut part = |name: &str| rest.remove(name).ok_or_else(|| Error::Broken(format!("{name} is missing")));
+    let mut part = |name: &str| rest.remove(name).ok_or_else(|| Error::Corrupt(format!("{name} is missing")));
     let end = part(END)?;
     if *end != bodies.count.to_string().into_bytes() {
-        return Err(Error::Broken(format!("found {} bodies, which is not the recorded count", bodies.count)));
+        return Err(Error::Corrupt(format!("found {} bodies, which is not the recorded count", bodies.count)));
     }
-    Ok(Parts {
-        about: about.ok_or_else(|| Error::Broken(format!("{ABOUT} is missing")))?,
+    Ok(Contents {
+        about: about.ok_or_else(|| Error::Corrupt(format!("{ABOUT} is missing")))?,
         roots: part(AUTHORITY)?.to_vec(),
         authority_key: part(AUTHORITY_KEY)?,
         mac_key: part(MAC_KEY)?,
@@ -92,7 +97,7 @@ fn read_about(content: &[u8]) -> Result<About, Error> {
     struct Version {
         version: u32,
     }
-    let corrupt = |error: serde_json::Error| Error::Broken(format!("{ABOUT}: {error}"));
+    let corrupt = |error: serde_json::Error| Error::Corrupt(format!("{ABOUT}: {error}"));
     let Version { version } = serde_json::from_slice(content).map_err(corrupt)?;
     if version > VERSION {
         return Err(Error::TooNew(version));
@@ -101,17 +106,17 @@ fn read_about(content: &[u8]) -> Result<About, Error> {
 }
 
 /// Batches body writes to the store.
-struct Bodies<'a> {
+struct BodyBatch<'a> {
     store: &'a Store,
     batch: Vec<(Digest, Kind, Vec<u8>)>,
     bytes: usize,
     count: usize,
 }
 
-impl Bodies<'_> {
+impl BodyBatch<'_> {
     /// `location` is `/KIND/DIGEST`. The digest is computed from the content.
-    fn take(&mut self, location: &str, body: Vec<u8>) -> Result<(), Error> {
-        let corrupt = || Error::Broken(format!("{BODIES}{location} is not a valid body path"));
+    fn add(&mut self, location: &str, body: Vec<u8>) -> Result<(), Error> {
+        let corrupt = || Error::Corrupt(format!("{BODIES}{location} is not a valid body path"));
         let (kind, _) = location.trim_start_matches('/').split_once('/').ok_or_else(corrupt)?;
         let kind = kind.parse().ok().and_then(Kind::from_byte).ok_or_else(corrupt)?;
         self.bytes += body.len();

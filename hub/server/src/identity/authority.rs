@@ -140,7 +140,7 @@ impl Authority {
             Name::Operator { name, .. } => (name.clone(), limits::OPERATOR_CERTIFICATE_SECS),
             Name::Replica(id) => (format!("{id:016x}"), limits::SERVER_CERTIFICATE_SECS),
         };
-        if !super::spiffe::is_plain(&common_name) {
+        if !super::spiffe::is_valid_name(&common_name) {
             return Err(Error::BadName(common_name));
         }
         let mut params = params(&common_name, now, secs);

@@ -27,7 +27,7 @@ pub async fn init(dir: &Dir, advertise: &[String], context: Option<&Path>, now: 
     let (authority, key) = Authority::create(&hub_id, now)?;
     // Reject an invalid host now instead of at the first start.
     authority.server(&hosts(advertise)?, now)?;
-    crate::storage::state_machine::found(dir).await?;
+    crate::storage::state_machine::create_log(dir).await?;
 
     let context = context.map_or_else(|| dir.context(), Path::to_path_buf);
     let admin = Name::Operator { role: Role::Admin, name: "admin".into() };
@@ -44,7 +44,7 @@ pub fn begin(dir: &Dir, advertise: &[String]) -> Result<String, Error> {
     match dir.state().map_err(|source| file(&root, source))? {
         State::Empty => {}
         State::Ready => return Err(Error::AlreadyInitialised(root)),
-        State::HalfMade => return Err(Error::HalfMade(root)),
+        State::Incomplete => return Err(Error::Incomplete(root)),
         State::Foreign => return Err(Error::Foreign(root)),
     }
     dir.create().map_err(|source| file(&root, source))?;
@@ -194,9 +194,9 @@ mod tests {
         // Simulate a power failure before the last step of `init`.
         std::fs::remove_file(dir.hub_file()).unwrap();
         write_durably(&dir.init_marker(), b"").unwrap();
-        assert!(matches!(HubFile::load(&dir), Err(Error::HalfMade(_))));
+        assert!(matches!(HubFile::load(&dir), Err(Error::Incomplete(_))));
         let again = init(&dir, &advertise(), None, SystemTime::now()).await;
-        assert!(matches!(again, Err(Error::HalfMade(_))));
+        assert!(matches!(again, Err(Error::Incomplete(_))));
     }
 
     #[tokio::test]

@@ -42,7 +42,7 @@ pub enum Error {
     #[error("{0} already contains a hub; start it with `drover-hub run --dir {0}`, or choose another directory")]
     AlreadyInitialised(PathBuf),
     #[error("{0} is only partly initialized because `init` was interrupted; remove the directory and run it again")]
-    HalfMade(PathBuf),
+    Incomplete(PathBuf),
     #[error("{0} is not empty and contains no hub; choose an empty directory")]
     Foreign(PathBuf),
     #[error(
@@ -111,8 +111,8 @@ impl Identity {
         let hub = HubFile::load(dir)?;
         let roots = text(dir.authority_certificate())?;
         let keys = Keys {
-            authority: opened(dir.authority_key(), sealing, AUTHORITY_KEY)?,
-            mac: opened(dir.mac_key(), sealing, MAC_KEY)?,
+            authority: read_sealed(dir.authority_key(), sealing, AUTHORITY_KEY)?,
+            mac: read_sealed(dir.mac_key(), sealing, MAC_KEY)?,
         };
         let key = std::str::from_utf8(&keys.authority);
         let key = key.map_err(|error| damaged(dir.authority_key(), error.to_string()))?;
@@ -127,7 +127,7 @@ impl HubFile {
         let root = dir.root().to_path_buf();
         match dir.state().map_err(|source| file(&root, source))? {
             State::Ready => {}
-            State::HalfMade => return Err(Error::HalfMade(root)),
+            State::Incomplete => return Err(Error::Incomplete(root)),
             State::Empty | State::Foreign => return Err(Error::NotInitialised(root)),
         }
         #[derive(Deserialize)]
@@ -183,7 +183,7 @@ fn text(path: PathBuf) -> Result<String, Error> {
     fs::read_to_string(&path).map_err(|source| file(&path, source))
 }
 
-fn opened(path: PathBuf, sealing: &SealingKey, purpose: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
+fn read_sealed(path: PathBuf, sealing: &SealingKey, purpose: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
     let sealed = fs::read(&path).map_err(|source| file(&path, source))?;
     sealing.open(purpose, &sealed).map_err(|error| damaged(path, error.to_string()))
 }

@@ -73,8 +73,8 @@ impl Name {
         let path = uri.strip_prefix("spiffe://")?.strip_prefix(hub_id)?.strip_prefix('/')?;
         let parts: Vec<&str> = path.split('/').collect();
         match parts.as_slice() {
-            ["cluster", name] if is_plain(name) => Some(Self::Cluster((*name).to_owned())),
-            ["operator", role, name] if is_plain(name) => {
+            ["cluster", name] if is_valid_name(name) => Some(Self::Cluster((*name).to_owned())),
+            ["operator", role, name] if is_valid_name(name) => {
                 Some(Self::Operator { role: role.parse().ok()?, name: (*name).to_owned() })
             }
             ["replica", id] if id.len() == 16 => u64::from_str_radix(id, 16).ok().map(Self::Replica),
@@ -85,7 +85,7 @@ impl Name {
 
 /// Whether `text` is valid as the last segment of a SPIFFE ID.
 #[must_use]
-pub fn is_plain(text: &str) -> bool {
+pub fn is_valid_name(text: &str) -> bool {
     !text.is_empty()
         && text.len() <= limits::CLUSTER_NAME_BYTES_MAX
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))

@@ -4,81 +4,81 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use hub_core::state::command::Command;
-use hub_raft::Leader as Leads;
+use hub_raft::Leader as Role;
 use proto_model::limits;
 use tokio::task::JoinSet;
 
-use super::handle::Ask;
-use super::{Answer, End, Leader, Refused};
+use super::handle::LeaderRequest;
+use super::{CommandError, End, LeaderLoop, Responder};
 use crate::replicas::Relay;
 
 /// A command that has not been forwarded yet.
-struct Waits {
+struct QueuedCommand {
     command: Command,
-    answer: Answer,
+    responder: Responder,
     since: Instant,
 }
 
-impl Leader {
+impl LeaderLoop {
     /// Forwards until this replica becomes the leader.
     pub(super) async fn follow(&mut self) -> End {
         let mut relay = Relay::new(self.replicas.clone(), self.raft.applied());
-        relay.take(self.node.reports());
-        let (mut waiting, mut in_flight) = (VecDeque::<Waits>::new(), JoinSet::new());
+        relay.enqueue(self.status.reports());
+        let (mut queue, mut in_flight) = (VecDeque::<QueuedCommand>::new(), JoinSet::new());
         let mut interval = tokio::time::interval(Duration::from_secs(1));
         let mut recheck = tokio::time::interval(Duration::from_secs(limits::RELAY_AGAIN_SECS));
         loop {
-            let role = *self.leads.borrow_and_update();
+            let role = *self.role.borrow_and_update();
             let leader = match role {
-                Leads::This { .. } => {
+                Role::This { .. } => {
                     relay.end();
                     // The new term handles these.
-                    self.carried = waiting.into_iter().map(Waits::ask).collect();
+                    self.carried = queue.into_iter().map(QueuedCommand::request).collect();
                     return End::Lost;
                 }
-                Leads::Other(leader) => Some(leader),
-                Leads::Unknown => {
-                    self.node.stand_still();
+                Role::Other(leader) => Some(leader),
+                Role::Unknown => {
+                    self.status.stop_clock();
                     None
                 }
             };
             while let Some(leader) = leader.filter(|_| in_flight.len() < limits::RELAYED_MAX) {
-                let Some(Waits { command, answer, .. }) = waiting.pop_front() else { break };
+                let Some(QueuedCommand { command, responder, .. }) = queue.pop_front() else { break };
                 let done = relay.command(leader, command);
                 // The caller may have given up.
-                in_flight.spawn(async move { drop(answer.send(done.await)) });
+                in_flight.spawn(async move { drop(responder.send(done.await)) });
             }
             tokio::select! {
-                changed = self.leads.changed() => if changed.is_err() {
+                changed = self.role.changed() => if changed.is_err() {
                     return End::Failed("the hub is stopping".into());
                 },
-                ask = self.asks.recv(), if waiting.len() < limits::RELAYED_MAX => match ask {
-                    Some(Ask::Command(command, answer)) => {
-                        waiting.push_back(Waits { command, answer, since: Instant::now() });
+                request = self.requests.recv(), if queue.len() < limits::RELAYED_MAX => match request {
+                    Some(LeaderRequest::Command(command, responder)) => {
+                        queue.push_back(QueuedCommand { command, responder, since: Instant::now() });
                     }
-                    Some(Ask::Operate(act, answer)) => {
-                        waiting.push_back(Waits { command: Command::Operator(act), answer, since: Instant::now() });
+                    Some(LeaderRequest::Operate(act, responder)) => {
+                        queue.push_back(QueuedCommand { command: Command::Operator(act), responder, since: Instant::now() });
                     }
                     // Left over from this replica's own term.
-                    Some(Ask::Prepared(_) | Ask::Forget(_) | Ask::StopPlanning) => {}
+                    Some(LeaderRequest::PreparedCommit(_) | LeaderRequest::Forget(_) | LeaderRequest::StopPlanning) => {}
                     None => return End::Failed("the hub is stopping".into()),
                 },
-                () = self.reports.some() => {
+                () = self.reports.queued() => {
                     let reports = self.reports.take().into_iter();
-                    relay.take(reports.map(|((cluster, _), one)| (cluster, one.session, one.report.into())));
+                    relay.enqueue(reports.map(|((cluster, _), one)| (cluster, one.session, one.report.into())));
                     if let Some(leader) = leader {
-                        relay.report(leader).await;
+                        relay.send_reports(leader).await;
                     }
                 }
                 Some(_) = in_flight.join_next() => {}
-                _ = recheck.tick() => relay.look_again(self.node.reports()),
+                _ = recheck.tick() => relay.requeue_unapplied(self.status.reports()),
                 _ = interval.tick() => {
                     if let Some(leader) = leader {
-                        relay.report(leader).await;
+                        relay.send_reports(leader).await;
                     }
-                    let patience = Duration::from_secs(limits::LEADERLESS_SECS_MAX);
-                    while let Some(late) = waiting.pop_front_if(|one| one.since.elapsed() >= patience) {
-                        let _ = late.answer.send(Err(Refused::Leaderless));
+                    let timeout = Duration::from_secs(limits::LEADERLESS_SECS_MAX);
+                    while let Some(expired) = queue.pop_front_if(|one| one.since.elapsed() >= timeout) {
+                        let _ = expired.responder.send(Err(CommandError::NoLeader));
                     }
                 }
             }
@@ -86,11 +86,11 @@ impl Leader {
     }
 }
 
-impl Waits {
-    fn ask(self) -> Ask {
+impl QueuedCommand {
+    fn request(self) -> LeaderRequest {
         match self.command {
-            Command::Operator(act) => Ask::Operate(act, self.answer),
-            other => Ask::Command(other, self.answer),
+            Command::Operator(act) => LeaderRequest::Operate(act, self.responder),
+            other => LeaderRequest::Command(other, self.responder),
         }
     }
 }

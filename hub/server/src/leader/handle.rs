@@ -11,12 +11,12 @@ use hub_core::state::command::{Act, Command};
 use proto_model::{Report, limits};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
-use super::Answer;
-use super::publisher::{Missing, Prepared};
+use super::Responder;
+use super::publisher::{MissingRenderings, PreparedCommit};
 
 /// The result of an applied command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Done {
+pub struct CommandOutput {
     /// Index of the log entry.
     pub index: u64,
     /// The result, for operators.
@@ -24,82 +24,82 @@ pub struct Done {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum CommandError {
     #[error("the hub's command queue is full; try again in a moment")]
     Busy,
     #[error("the hub is stopping; try again")]
     Stopped,
     /// The command may or may not have been applied.
     #[error("the hub has no leader, or an election is in progress; try again")]
-    Leaderless,
+    NoLeader,
     /// Fleet rejected the command; the message is for operators.
     #[error("{0}")]
-    Because(String),
+    Rejected(String),
 }
 
-pub(super) enum Ask {
-    Command(Command, Answer),
-    Operate(Act, Answer),
-    Prepared(Arc<Prepared>),
+pub(super) enum LeaderRequest {
+    Command(Command, Responder),
+    Operate(Act, Responder),
+    PreparedCommit(Arc<PreparedCommit>),
     Forget(String),
     StopPlanning,
 }
 
 #[derive(Clone)]
-pub struct Handle {
-    asks: mpsc::Sender<Ask>,
-    reports: Arc<Reports>,
-    missing: watch::Receiver<Missing>,
-    leading: watch::Receiver<Option<u64>>,
+pub struct LeaderHandle {
+    requests: mpsc::Sender<LeaderRequest>,
+    reports: Arc<ReportQueue>,
+    missing: watch::Receiver<MissingRenderings>,
+    terms: watch::Receiver<Option<u64>>,
 }
 
-impl Handle {
+impl LeaderHandle {
     pub(super) fn new(
-        missing: watch::Receiver<Missing>,
-        leading: watch::Receiver<Option<u64>>,
-    ) -> (Self, mpsc::Receiver<Ask>, Arc<Reports>) {
-        let (asks, taken) = mpsc::channel(limits::ASKS_WAITING_MAX);
-        let reports = Arc::new(Reports::default());
-        (Self { asks, reports: Arc::clone(&reports), missing, leading }, taken, reports)
+        missing: watch::Receiver<MissingRenderings>,
+        terms: watch::Receiver<Option<u64>>,
+    ) -> (Self, mpsc::Receiver<LeaderRequest>, Arc<ReportQueue>) {
+        let (requests, drained) = mpsc::channel(limits::ASKS_WAITING_MAX);
+        let reports = Arc::new(ReportQueue::default());
+        (Self { requests, reports: Arc::clone(&reports), missing, terms }, drained, reports)
     }
 
     /// `Some(n)` during this replica's nth term as leader, otherwise `None`.
     #[must_use]
-    pub fn leading(&self) -> watch::Receiver<Option<u64>> {
-        self.leading.clone()
+    pub fn terms(&self) -> watch::Receiver<Option<u64>> {
+        self.terms.clone()
     }
 
     /// Proposes a command and waits until it is applied.
-    pub async fn command(&self, command: Command) -> Result<Done, Refused> {
-        self.ask(|answer| Ask::Command(command, answer)).await
+    pub async fn command(&self, command: Command) -> Result<CommandOutput, CommandError> {
+        self.request(|responder| LeaderRequest::Command(command, responder)).await
     }
 
     /// Like [`Self::command`], but fails with `Busy` if too many operator requests are queued.
-    pub async fn operate(&self, act: Act) -> Result<Done, Refused> {
-        self.ask(|answer| Ask::Operate(act, answer)).await
+    pub async fn operate(&self, act: Act) -> Result<CommandOutput, CommandError> {
+        self.request(|responder| LeaderRequest::Operate(act, responder)).await
     }
 
     /// Submits a rendered commit for publishing.
-    pub async fn prepared(&self, prepared: Arc<Prepared>) -> Result<(), Refused> {
-        self.asks.send(Ask::Prepared(prepared)).await.map_err(|_| Refused::Stopped)
+    pub async fn prepared(&self, prepared: Arc<PreparedCommit>) -> Result<(), CommandError> {
+        self.requests.send(LeaderRequest::PreparedCommit(prepared)).await.map_err(|_| CommandError::Stopped)
     }
 
     /// Discards the commit last submitted for a source.
     pub async fn forget(&self, source: &str) {
         // A stopped loop publishes nothing, so the error does not matter.
-        let _ = self.asks.send(Ask::Forget(source.to_owned())).await;
+        let _ = self.requests.send(LeaderRequest::Forget(source.to_owned())).await;
     }
 
     /// The additional renderings that the publisher needs from each source.
     #[must_use]
-    pub fn missing(&self) -> watch::Receiver<Missing> {
+    pub fn missing(&self) -> watch::Receiver<MissingRenderings> {
         self.missing.clone()
     }
 
     /// Stops all planning, because a spoke has a newer generation than this hub ever issued.
     pub async fn stop_planning(&self) {
         // A stopped loop plans nothing, so the error does not matter.
-        let _ = self.asks.send(Ask::StopPlanning).await;
+        let _ = self.requests.send(LeaderRequest::StopPlanning).await;
     }
 
     /// Queues a report; waits while the queue is full.
@@ -107,16 +107,16 @@ impl Handle {
         self.reports.put(cluster, session, report, at).await;
     }
 
-    async fn ask(&self, ask: impl FnOnce(Answer) -> Ask) -> Result<Done, Refused> {
-        let (answer, answered) = oneshot::channel();
-        self.asks.send(ask(answer)).await.map_err(|_| Refused::Stopped)?;
-        answered.await.map_err(|_| Refused::Stopped)?
+    async fn request(&self, request: impl FnOnce(Responder) -> LeaderRequest) -> Result<CommandOutput, CommandError> {
+        let (responder, response) = oneshot::channel();
+        self.requests.send(request(responder)).await.map_err(|_| CommandError::Stopped)?;
+        response.await.map_err(|_| CommandError::Stopped)?
     }
 }
 
-type Waiting = BTreeMap<(String, String), Waits>;
+type PendingReports = BTreeMap<(String, String), PendingReport>;
 
-pub(super) struct Waits {
+pub(super) struct PendingReport {
     pub(super) session: SessionId,
     pub(super) report: Report,
     /// When the oldest report that this one replaced arrived.
@@ -125,46 +125,46 @@ pub(super) struct Waits {
 
 /// The newest pending report for each cluster and bundle.
 #[derive(Default)]
-pub(super) struct Reports {
-    waiting: Mutex<Waiting>,
-    some: Notify,
-    room: Notify,
+pub(super) struct ReportQueue {
+    pending: Mutex<PendingReports>,
+    queued: Notify,
+    capacity: Notify,
 }
 
-impl Reports {
+impl ReportQueue {
     async fn put(&self, cluster: &str, session: SessionId, report: Report, at: Instant) {
         loop {
             // Register before checking, so that a `take` in between is not missed.
-            let room = self.room.notified();
+            let capacity = self.capacity.notified();
             {
-                let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
                 let key = (cluster.to_owned(), report.bundle.clone());
-                let known = waiting.get(&key).map(|known| (known.session, known.since));
+                let known = pending.get(&key).map(|known| (known.session, known.since));
                 if known.is_some_and(|(known, _)| known > session) {
                     return;
                 }
-                if known.is_some() || waiting.len() < limits::REPORTS_WAITING_MAX {
+                if known.is_some() || pending.len() < limits::REPORTS_WAITING_MAX {
                     let since = known.map_or(at, |(_, since)| since);
-                    waiting.insert(key, Waits { session, report, since });
-                    self.some.notify_one();
+                    pending.insert(key, PendingReport { session, report, since });
+                    self.queued.notify_one();
                     return;
                 }
             }
-            room.await;
+            capacity.await;
         }
     }
 
-    pub(super) fn take(&self) -> Waiting {
-        let taken = std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
-        if !taken.is_empty() {
-            self.room.notify_waiters();
+    pub(super) fn take(&self) -> PendingReports {
+        let drained = std::mem::take(&mut *self.pending.lock().unwrap_or_else(PoisonError::into_inner));
+        if !drained.is_empty() {
+            self.capacity.notify_waiters();
         }
-        taken
+        drained
     }
 
     /// Resolves when a report has been queued.
-    pub(super) async fn some(&self) {
-        self.some.notified().await;
+    pub(super) async fn queued(&self) {
+        self.queued.notified().await;
     }
 }
 
@@ -196,7 +196,7 @@ mod tests {
 
     #[tokio::test]
     async fn keeps_newest_report_per_cluster_and_bundle() {
-        let reports = Reports::default();
+        let reports = ReportQueue::default();
         let now = Instant::now();
         let session = |number| SessionId { incarnation: 1, number };
         reports.put("a", session(2), report("main/x", 1), now).await;
@@ -204,16 +204,16 @@ mod tests {
         // A report from an older session, forwarded late by another replica.
         reports.put("a", session(1), report("main/x", 3), now).await;
         reports.put("b", session(1), report("main/x", 1), now).await;
-        reports.some().await;
-        let taken = reports.take();
-        assert_eq!(taken.len(), 2);
-        assert_eq!(taken[&("a".into(), "main/x".into())].report.generation, 2);
+        reports.queued().await;
+        let drained = reports.take();
+        assert_eq!(drained.len(), 2);
+        assert_eq!(drained[&("a".into(), "main/x".into())].report.generation, 2);
         assert!(reports.take().is_empty());
     }
 
     #[tokio::test]
     async fn full_queue_blocks_new_keys_but_accepts_updates() {
-        let reports = Arc::new(Reports::default());
+        let reports = Arc::new(ReportQueue::default());
         let (now, session) = (Instant::now(), SessionId::default());
         for n in 0..limits::REPORTS_WAITING_MAX {
             reports.put(&format!("c{n}"), session, report("main/x", 1), now).await;

@@ -14,8 +14,8 @@ use proto_wire::peer::ReadyRequest;
 use tracing::{debug, info, warn};
 
 use crate::app::{Hub, stopping};
-use crate::replicas::bodies::Id;
-use crate::replicas::{Replicas, within};
+use crate::replicas::bodies::ReplicaId;
+use crate::replicas::{Replicas, with_timeout};
 
 pub async fn tend(hub: Arc<Hub>) {
     let mut interval = tokio::time::interval(Duration::from_millis(limits::TEND_MILLIS));
@@ -32,13 +32,13 @@ pub async fn tend(hub: Arc<Hub>) {
         if hub.raft.was_removed(hub.replicas.own_id()) {
             hub.raft.end_as_removed();
         }
-        mind_disk(&hub, &members);
-        hub.replicas.say_where().await;
+        check_disk(&hub, &members);
+        hub.replicas.announce_address().await;
         if hub.replicas.leads() {
             if let Err(error) = hub.raft.finish_change().await {
                 debug!(%error, "a membership change is still in progress");
             }
-            raise(&hub, &members).await;
+            raise_level(&hub, &members).await;
             for learner in members.iter().filter(|member| !member.votes) {
                 hub.replicas.promote(learner, &members).await;
             }
@@ -46,27 +46,27 @@ pub async fn tend(hub: Arc<Hub>) {
     }
 }
 
-const REFUSED: &str = "disk writes keep failing (see the errors above), and the other replicas have a quorum without this one; \
+const DISK_FAILING: &str = "disk writes keep failing (see the errors above), and the other replicas have a quorum without this one; \
          free up or replace the disk, then restart";
 
 /// Stops this replica if its disk keeps failing and the others have a quorum. As leader it would block all progress.
-fn mind_disk(hub: &Hub, members: &[Member]) {
+fn check_disk(hub: &Hub, members: &[Member]) {
     let grace = Duration::from_secs(limits::DISK_REFUSED_SECS_MAX);
-    if hub.bodies.refused_since().is_none_or(|since| since.elapsed() < grace) {
+    if hub.bodies.disk_failing_since().is_none_or(|since| since.elapsed() < grace) {
         return;
     }
     let own_id = hub.replicas.own_id();
     let voters = members.iter().filter(|member| member.votes);
-    let reachable = voters.clone().filter(|one| one.id != own_id && hub.node.others().heard(one.id).is_some());
+    let reachable = voters.clone().filter(|one| one.id != own_id && hub.status.remote().progress(one.id).is_some());
     if reachable.count() > voters.count() / 2 {
-        hub.raft.end(REFUSED);
+        hub.raft.end(DISK_FAILING);
     }
 }
 
 /// Raises the feature level once every voter supports the new one.
-async fn raise(hub: &Hub, members: &[Member]) {
+async fn raise_level(hub: &Hub, members: &[Member]) {
     let own_id = hub.replicas.own_id();
-    let supports = |id| if id == own_id { Some(LEVEL) } else { hub.node.others().level(id) };
+    let supports = |id| if id == own_id { Some(LEVEL) } else { hub.status.remote().level(id) };
     let voters = members.iter().filter(|member| member.votes).map(|member| supports(member.id));
     let Some(level) = agreed(hub.state().fleet().level, voters) else { return };
     match hub.leader.command(Command::Level(level)).await {
@@ -77,7 +77,7 @@ async fn raise(hub: &Hub, members: &[Member]) {
 
 impl Replicas {
     /// Updates this replica's address in the membership list if it changed.
-    async fn say_where(&self) {
+    async fn announce_address(&self) {
         let own_id = self.own_id();
         let is_known = self.members().iter().any(|member| member.id == own_id && member.address == self.own_address());
         // A replica that is still joining gets its address with its membership.
@@ -100,12 +100,12 @@ impl Replicas {
             return;
         }
         let Ok(mut client) = self.client(learner.id) else { return };
-        let is_ready = match within(client.ready(ReadyRequest {})).await {
-            Ok(answer) => {
-                answer.get_ref().missing == 0
+        let is_ready = match with_timeout(client.ready(ReadyRequest {})).await {
+            Ok(responder) => {
+                responder.get_ref().missing == 0
                     && learner
                         .index
-                        .is_some_and(|index| answer.get_ref().applied_index + limits::PROMOTE_BEHIND_MAX >= index)
+                        .is_some_and(|index| responder.get_ref().applied_index + limits::PROMOTE_BEHIND_MAX >= index)
             }
             Err(_) => false,
         };
@@ -114,10 +114,10 @@ impl Replicas {
         }
         match self.raft.promote(learner.id).await {
             Ok(()) => {
-                info!(replica = %Id(learner.id), "promoted a learner to voter")
+                info!(replica = %ReplicaId(learner.id), "promoted a learner to voter")
             }
             Err(ChangeError::Busy | ChangeError::NotLeader) => {}
-            Err(error) => warn!(replica = %Id(learner.id), %error, "cannot promote a learner to voter"),
+            Err(error) => warn!(replica = %ReplicaId(learner.id), %error, "cannot promote a learner to voter"),
         }
     }
 }

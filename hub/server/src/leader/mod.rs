@@ -27,21 +27,21 @@ use tracing::{error, info, warn};
 
 use crate::metrics::Metrics;
 use crate::replicas::Replicas;
-use crate::status::{Node, unix_millis};
+use crate::status::{StatusStore, unix_millis};
 use crate::storage::body_cache::Bodies;
-use crate::storage::state_machine::{Applied, Outcome, Raft, State};
+use crate::storage::state_machine::{Applied, FleetState, Outcome, Raft};
 
-pub use crate::storage::defects::{Defects, Noted};
-pub use handle::{Done, Handle, Refused};
-pub use publisher::{Asked, Missing, Prepared, assignable};
+pub use crate::storage::defects::{Defects, RenderNote};
+pub use handle::{CommandError, CommandOutput, LeaderHandle};
+pub use publisher::{MissingRenderings, PreparedCommit, RenderRequest, assignable};
 
-use handle::{Ask, Reports};
-use monitor::Lookout;
+use handle::{LeaderRequest, ReportQueue};
+use monitor::RolloutMonitor;
 use publisher::Publisher;
 
 /// Index of an entry that took effect, and what was done for operators, by request id.
 type Settled = (u64, Vec<(String, String)>);
-type Answer = oneshot::Sender<Result<Done, Refused>>;
+type Responder = oneshot::Sender<Result<CommandOutput, CommandError>>;
 
 /// Why a loop ends.
 enum End {
@@ -63,29 +63,29 @@ pub struct Leader {
     replicas: Replicas,
     leads: watch::Receiver<Leads>,
     /// Counts how often this replica began to lead, while it does.
-    leading: watch::Sender<Option<u64>>,
+    terms: watch::Sender<Option<u64>>,
     begun: u64,
     /// What was asked here while nobody led.
-    carried: Vec<Ask>,
-    missing: watch::Sender<Missing>,
+    carried: Vec<LeaderRequest>,
+    missing: watch::Sender<MissingRenderings>,
     applied: watch::Receiver<Applied>,
-    bodies: Arc<Bodies>,
+    bodies: Arc<BodyCache>,
     metrics: Arc<Metrics>,
     guard: Guard,
-    asks: mpsc::Receiver<Ask>,
-    reports: Arc<Reports>,
+    requests: mpsc::Receiver<LeaderRequest>,
+    reports: Arc<ReportQueue>,
     waiting: Waiting,
-    lookout: Lookout,
+    monitor: RolloutMonitor,
     /// Who waits for each of the commands that wait, in their order.
-    answers: VecDeque<Option<Answer>>,
+    answers: VecDeque<Option<Responder>>,
     publisher: Publisher,
-    node: Arc<Node>,
+    status: Arc<StatusStore>,
     /// When the oldest report that was not proposed yet arrived.
     oldest_report: Option<Instant>,
     /// The beginning of its time.
     start: Instant,
     /// When something becomes due by the clock.
-    look_again: Duration,
+    requeue_unapplied: Duration,
 }
 
 impl Leader {
@@ -94,37 +94,37 @@ impl Leader {
     pub fn new(
         raft: Raft,
         replicas: Replicas,
-        bodies: Arc<Bodies>,
-        node: Arc<Node>,
+        bodies: Arc<BodyCache>,
+        status: Arc<StatusStore>,
         metrics: Arc<Metrics>,
-    ) -> (Self, Handle) {
-        let (missing, missed) = watch::channel(Missing::new());
-        let (leading, is_leading) = watch::channel(None);
-        let (handle, asks, reports) = Handle::new(missed, is_leading);
+    ) -> (Self, LeaderHandle) {
+        let (missing, missed) = watch::channel(MissingRenderings::new());
+        let (terms, is_leading) = watch::channel(None);
+        let (handle, requests, reports) = LeaderHandle::new(missed, is_leading);
         let guard = Guard::default();
-        let publisher = publisher(&bodies, &node, &metrics, &guard, &missing);
+        let publisher = publisher(&bodies, &status, &metrics, &guard, &missing);
         let leader = Self {
             applied: raft.applied(),
             leads: raft.leader(),
             raft,
             replicas,
-            leading,
+            terms,
             begun: 0,
             carried: Vec::new(),
             missing,
             publisher,
-            node,
+            status,
             bodies,
             metrics,
             guard,
-            asks,
+            requests,
             reports,
             waiting: Waiting::new(),
-            lookout: Lookout::default(),
+            monitor: RolloutMonitor::default(),
             answers: VecDeque::new(),
             oldest_report: None,
             start: Instant::now(),
-            look_again: Duration::ZERO,
+            requeue_unapplied: Duration::ZERO,
         };
         (leader, handle)
     }
@@ -144,28 +144,28 @@ impl Leader {
     /// Leads until another replica does.
     async fn lead(&mut self) -> End {
         self.begin();
-        std::mem::take(&mut self.carried).into_iter().for_each(|ask| self.take(ask));
+        std::mem::take(&mut self.carried).into_iter().for_each(|request| self.take(request));
         let end = self.keep_leading().await;
-        self.leading.send_replace(None);
+        self.terms.send_replace(None);
         self.metrics.follows();
         info!("this replica leads no more");
-        settle(self.answers.drain(..).collect(), &Err(Refused::Leaderless));
+        settle(self.answers.drain(..).collect(), &Err(CommandError::NoLeader));
         end
     }
 
     /// Nothing of before counts: others may have led meanwhile.
     fn begin(&mut self) {
-        self.missing.send_replace(Missing::new());
-        self.publisher = publisher(&self.bodies, &self.node, &self.metrics, &self.guard, &self.missing);
+        self.missing.send_replace(MissingRenderings::new());
+        self.publisher = publisher(&self.bodies, &self.status, &self.metrics, &self.guard, &self.missing);
         self.waiting = Waiting::new();
-        self.lookout = Lookout::default();
+        self.monitor = RolloutMonitor::default();
         self.oldest_report = None;
         self.hear_again();
         self.begun += 1;
         self.metrics.leads.set(1);
         info!("this replica leads");
         // From here on sources are read.
-        self.leading.send_replace(Some(self.begun));
+        self.terms.send_replace(Some(self.begun));
     }
 
     async fn keep_leading(&mut self) -> End {
@@ -175,14 +175,14 @@ impl Leader {
             match self.work().await {
                 Ok(true) => {}
                 Ok(false) => {
-                    let look_again = self.look_again;
+                    let requeue_unapplied = self.requeue_unapplied;
                     tokio::select! {
-                        ask = self.asks.recv() => match ask {
-                            Some(ask) => self.take(ask),
+                        request = self.requests.recv() => match request {
+                            Some(request) => self.take(request),
                             None => return End::Failed("the hub stops".into()),
                         },
-                        () = self.reports.some() => {}
-                        () = tokio::time::sleep(look_again) => {}
+                        () = self.reports.queued() => {}
+                        () = tokio::time::sleep(requeue_unapplied) => {}
                         () = lost(&mut self.leads) => return End::Lost,
                         _ = plan_again.tick() => {
                             self.waiting.plan_all();
@@ -192,8 +192,8 @@ impl Leader {
                 }
                 Err(end) => return end,
             }
-            while let Ok(ask) = self.asks.try_recv() {
-                self.take(ask);
+            while let Ok(request) = self.requests.try_recv() {
+                self.take(request);
             }
             self.take_reports();
         }
@@ -202,30 +202,30 @@ impl Leader {
     /// Minds what time alone changes, and who is heard; says when to do so again.
     fn mind_clocks(&mut self, fleet: &Fleet) {
         let mono_millis = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX / 2);
-        let with = (&*self.node, &self.replicas, &*self.bodies);
-        let has_rollouts = self.lookout.look(fleet, &mut self.waiting, with, mono_millis);
+        let with = (&*self.status, &self.replicas, &*self.bodies);
+        let has_rollouts = self.monitor.look(fleet, &mut self.waiting, with, mono_millis);
         let left = self.waiting.mind_clocks(fleet, unix_millis(), mono_millis).unwrap_or(u64::MAX);
         // The wall clock may be set meanwhile: it is looked at again soon.
-        let soon = if has_rollouts { monitor::OFTEN } else { Duration::from_secs(limits::PLAN_AGAIN_SECS) };
-        self.look_again = soon.min(Duration::from_millis(left));
-        self.node.see_around(self.waiting.around());
+        let soon = if has_rollouts { monitor::INTERVAL } else { Duration::from_secs(limits::PLAN_AGAIN_SECS) };
+        self.requeue_unapplied = soon.min(Duration::from_millis(left));
+        self.status.set_planner_inputs(self.waiting.around());
         self.metrics.rollouts(fleet);
         self.metrics.impaired.set(i64::from(has_rollouts && self.waiting.around().heard.is_impaired));
     }
 
-    fn take(&mut self, ask: Ask) {
-        match ask {
-            Ask::Command(command, answer) => self.push(command, Some(answer)),
-            Ask::Operate(act, answer) => {
+    fn take(&mut self, request: LeaderRequest) {
+        match request {
+            LeaderRequest::Command(command, responder) => self.push(command, Some(responder)),
+            LeaderRequest::Operate(act, responder) => {
                 if self.waiting.operate(act) {
-                    self.answers.push_back(Some(answer));
+                    self.answers.push_back(Some(responder));
                 } else {
-                    let _ = answer.send(Err(Refused::Busy));
+                    let _ = responder.send(Err(CommandError::Busy));
                 }
             }
-            Ask::Prepared(prepared) => self.publisher.prepared(prepared),
-            Ask::Forget(source) => self.publisher.forget(&source),
-            Ask::StopPlanning => {
+            LeaderRequest::PreparedCommit(prepared) => self.publisher.prepared(prepared),
+            LeaderRequest::Forget(source) => self.publisher.forget(&source),
+            LeaderRequest::StopPlanning => {
                 self.metrics.planning_stopped.set(1);
                 self.waiting.stop_planning();
             }
@@ -239,14 +239,14 @@ impl Leader {
         }
     }
 
-    fn push(&mut self, command: Command, answer: Option<Answer>) {
+    fn push(&mut self, command: Command, responder: Option<Responder>) {
         self.waiting.push(command);
-        self.answers.push_back(answer);
+        self.answers.push_back(responder);
     }
 
     /// Proposes the next entry, if there is one to propose.
     async fn work(&mut self) -> Result<bool, End> {
-        let state = State::of(&self.applied.borrow_and_update());
+        let state = FleetState::of(&self.applied.borrow_and_update());
         if let Some(commands) = self.publisher.next(&state).await? {
             for command in commands {
                 self.push(command, None);
@@ -271,11 +271,11 @@ impl Leader {
     }
 
     /// The next entry. It may read many bodies, so it is worked out where that harms nobody.
-    async fn next(&mut self, state: State) -> Result<Option<Next>, String> {
+    async fn next(&mut self, state: FleetState) -> Result<Option<Next>, String> {
         let mut waiting = std::mem::take(&mut self.waiting);
-        let (node, guard) = (Arc::clone(&self.node), self.guard.clone());
+        let (status, guard) = (Arc::clone(&self.status), self.guard.clone());
         let work = spawn_blocking(move || {
-            let next = waiting.next(state.fleet(), &*node, &guard, unix_millis());
+            let next = waiting.next(state.fleet(), &*status, &guard, unix_millis());
             (waiting, next)
         });
         let (waiting, next) = work.await.map_err(|_| "planning panicked: this is a defect of drover-hub".to_owned())?;
@@ -285,14 +285,14 @@ impl Leader {
 
     /// What spokes said stays true, and they say it once.
     fn hear_again(&mut self) {
-        for (cluster, session, report) in self.node.reports() {
+        for (cluster, session, report) in self.status.reports() {
             self.waiting.report(cluster, session, Report::clone(&report));
         }
     }
 
     async fn propose(&mut self, entry: Entry) -> Result<(), End> {
         let asked = entry.commands.iter().filter(|command| !command.is_the_leaders()).count();
-        let answers: Vec<Option<Answer>> = self.answers.drain(..asked.min(self.answers.len())).collect();
+        let answers: Vec<Option<Responder>> = self.answers.drain(..asked.min(self.answers.len())).collect();
         let observes = entry.commands.iter().any(|one| matches!(one, Command::Observe(_)));
         let (start, bytes) = (Instant::now(), entry.encode());
         self.metrics.entries.inc();
@@ -300,7 +300,7 @@ impl Leader {
         let proposed = tokio::select! {
             proposed = async {
                 // What an entry names lies with more than half of the replicas before.
-                self.replicas.share(&self.bodies).await;
+                self.replicas.replicate_new(&self.bodies).await;
                 self.raft.propose(bytes).await
             } => proposed,
             () = lost(&mut self.leads) => Err(ProposeError::NotLeader { leader: None }),
@@ -310,18 +310,18 @@ impl Leader {
             self.metrics.report_lag.observe(at.elapsed().as_secs_f64());
         }
         let result = match proposed {
-            Ok(proposed) => self.outcome(&entry, proposed.index, &proposed.answer),
+            Ok(proposed) => self.outcome(&entry, proposed.index, &proposed.responder),
             Err(ProposeError::Stopped { reason }) => {
-                settle(answers, &Err(Refused::Stopped));
+                settle(answers, &Err(CommandError::Stopped));
                 return Err(End::Failed(format!("the log has stopped: {reason}")));
             }
             Err(ProposeError::NotLeader { .. }) => {
-                settle(answers, &Err(Refused::Leaderless));
+                settle(answers, &Err(CommandError::NoLeader));
                 return Err(End::Lost);
             }
             Err(error) => {
                 error!(%error, "an entry was not taken");
-                Err(Refused::Because(error.to_string()))
+                Err(CommandError::Rejected(error.to_string()))
             }
         };
         if result.is_err() && observes {
@@ -332,22 +332,22 @@ impl Leader {
         Ok(())
     }
 
-    fn outcome(&self, entry: &Entry, index: u64, answer: &[u8]) -> Result<Settled, Refused> {
-        match Outcome::decode(answer) {
+    fn outcome(&self, entry: &Entry, index: u64, responder: &[u8]) -> Result<Settled, CommandError> {
+        match Outcome::decode(responder) {
             Some(Outcome::Done(messages)) => Ok((index, messages)),
             Some(Outcome::Refused(reason)) => {
                 self.metrics.entries_refused.inc();
                 if !entry.commands.iter().all(is_asked_for) {
                     warn!(reason, "Fleet refused an entry");
                 }
-                Err(Refused::Because(reason))
+                Err(CommandError::Rejected(reason))
             }
             Some(Outcome::Stale) => {
                 self.metrics.entries_refused.inc();
                 error!("Fleet refused an entry as made from another state");
-                Err(Refused::Because("the fleet changed meanwhile; try again".into()))
+                Err(CommandError::Rejected("the fleet changed meanwhile; try again".into()))
             }
-            None => Err(Refused::Because("the log gave an answer that cannot be read".into())),
+            None => Err(CommandError::Rejected("the log gave an answer that cannot be read".into())),
         }
     }
 }
@@ -359,13 +359,13 @@ async fn lost(leads: &mut watch::Receiver<Leads>) {
 }
 
 fn publisher(
-    bodies: &Arc<Bodies>,
-    node: &Arc<Node>,
+    bodies: &Arc<BodyCache>,
+    status: &Arc<StatusStore>,
     metrics: &Arc<Metrics>,
     guard: &Guard,
-    missing: &watch::Sender<Missing>,
+    missing: &watch::Sender<MissingRenderings>,
 ) -> Publisher {
-    Publisher::new(Arc::clone(bodies), Arc::clone(node), Arc::clone(metrics), guard.clone(), missing.clone())
+    Publisher::new(Arc::clone(bodies), Arc::clone(status), Arc::clone(metrics), guard.clone(), missing.clone())
 }
 
 /// Whether somebody waits for the command and is told of a refusal.
@@ -374,13 +374,13 @@ fn is_asked_for(command: &Command) -> bool {
     matches!(command, Operator(_) | Enrol { .. } | Attach { .. } | Quarantine { .. } | Left { .. })
 }
 
-fn settle(answers: Vec<Option<Answer>>, result: &Result<Settled, Refused>) {
-    for answer in answers.into_iter().flatten() {
-        let told = result.as_ref().map(|(index, messages)| Done {
+fn settle(answers: Vec<Option<Responder>>, result: &Result<Settled, CommandError>) {
+    for responder in answers.into_iter().flatten() {
+        let told = result.as_ref().map(|(index, messages)| CommandOutput {
             index: *index,
             message: messages.first().map(|(_, message)| message.clone()).unwrap_or_default(),
         });
         // Whoever asked may have gone.
-        let _ = answer.send(told.map_err(Clone::clone));
+        let _ = responder.send(told.map_err(Clone::clone));
     }
 }

@@ -16,45 +16,45 @@ use proto_model::{Digest, limits};
 use tracing::{info, warn};
 
 use crate::replicas::Replicas;
-use crate::status::{Node, unix_millis};
+use crate::status::{StatusStore, unix_millis};
 use crate::storage::body_cache::Bodies;
 
 /// The sampling interval while a rollout is active.
-pub(super) const OFTEN: Duration = Duration::from_secs(1);
+pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(super) struct Lookout {
-    hearing: Hearing,
-    looked: Option<Instant>,
+pub(super) struct RolloutMonitor {
+    tracker: Hearing,
+    sampled_at: Option<Instant>,
     catalogs: BTreeMap<Digest, Arc<Catalog>>,
     /// Bundles without an active rollout. An entry is valid as long as the bundle is the same `Arc`.
-    quiet: BTreeMap<String, Arc<Bundle>>,
+    idle: BTreeMap<String, Arc<Bundle>>,
     was_impaired: bool,
-    was_apart: bool,
+    was_skewed: bool,
 }
 
-impl Lookout {
+impl RolloutMonitor {
     /// Takes a sample if one is due. Returns whether any rollout is active.
-    pub(super) fn look(
+    pub(super) fn sample(
         &mut self,
         fleet: &Fleet,
         queue: &mut Waiting,
-        (node, replicas, bodies): (&Node, &Replicas, &Bodies),
+        (status, replicas, bodies): (&StatusStore, &Replicas, &BodyCache),
         now_mono_millis: u64,
     ) -> bool {
-        if !self.has_news(fleet) {
-            self.looked = None;
+        if !self.has_active_rollout(fleet) {
+            self.sampled_at = None;
             return false;
         }
-        if self.looked.is_some_and(|at| at.elapsed() < OFTEN) {
+        if self.sampled_at.is_some_and(|at| at.elapsed() < INTERVAL) {
             return true;
         }
-        self.looked = Some(Instant::now());
+        self.sampled_at = Some(Instant::now());
         let rollouts = fleet.bundles.values().filter_map(|bundle| bundle.rollout.as_ref());
         let explained = rollouts.flat_map(|rollout| rollout.late.keys().copied());
         let now = unix_millis();
         let contacts = fleet.clusters.iter().map(|(name, known)| {
-            let contact = match node.connection(name) {
+            let contact = match status.connection(name) {
                 _ if known.key.is_none() => Contact::Never,
                 Some(one) if one.connected => Contact::Here,
                 Some(one) => Contact::Lost(Some(now.saturating_sub(one.seen_unix_millis))),
@@ -62,37 +62,37 @@ impl Lookout {
             };
             (known.number, contact)
         });
-        let is_replica_lost = replicas.others().iter().any(|member| node.others().heard(member.id).is_none());
-        let liveness = self.hearing.listen(contacts, explained, is_replica_lost, now_mono_millis);
-        self.say_impaired(liveness.is_impaired, liveness.away.len());
+        let is_replica_lost = replicas.others().iter().any(|member| status.remote().progress(member.id).is_none());
+        let liveness = self.tracker.listen(contacts, explained, is_replica_lost, now_mono_millis);
+        self.log_impaired(liveness.is_impaired, liveness.away.len());
         // A clock that is behind the log or far from the other replicas' clocks cannot be trusted.
         let max_skew = limits::CLOCKS_APART_SECS_MAX * 1_000;
-        let is_skewed = fleet.at_unix_millis > now + max_skew || node.others().clocks_apart_millis() > max_skew;
-        self.say_apart(is_skewed);
+        let is_skewed = fleet.at_unix_millis > now + max_skew || status.remote().max_clock_skew_millis() > max_skew;
+        self.log_skew(is_skewed);
         let minute = (!is_skewed).then_some(now / 60_000);
-        self.read(fleet, bodies);
+        self.load_catalogs(fleet, bodies);
         let maintenance = planner::maintenance(fleet, self.catalogs.values().map(|catalog| &**catalog));
         queue.look_around(fleet, liveness, Arc::new(maintenance), minute);
         true
     }
 
     /// Whether a sample could affect any rollout. Runs for every entry, so it examines only bundles that changed.
-    fn has_news(&mut self, fleet: &Fleet) -> bool {
-        self.quiet.retain(|name, _| fleet.bundles.contains_key(name));
+    fn has_active_rollout(&mut self, fleet: &Fleet) -> bool {
+        self.idle.retain(|name, _| fleet.bundles.contains_key(name));
         fleet.bundles.iter().any(|(name, bundle)| {
-            if self.quiet.get(name).is_some_and(|known| Arc::ptr_eq(known, bundle)) {
+            if self.idle.get(name).is_some_and(|known| Arc::ptr_eq(known, bundle)) {
                 return false;
             }
-            let has_news = bundle.has_news();
-            if !has_news {
-                self.quiet.insert(name.clone(), Arc::clone(bundle));
+            let is_active = bundle.has_news();
+            if !is_active {
+                self.idle.insert(name.clone(), Arc::clone(bundle));
             }
-            has_news
+            is_active
         })
     }
 
     /// Loads the current catalogs from the body store, which works while Git is unreachable.
-    fn read(&mut self, fleet: &Fleet, bodies: &Bodies) {
+    fn load_catalogs(&mut self, fleet: &Fleet, bodies: &BodyCache) {
         let heads = || fleet.sources.values().filter_map(|source| Some(source.head.as_ref()?.catalog));
         self.catalogs.retain(|digest, _| heads().any(|head| head == *digest));
         for digest in heads().filter(|digest| !self.catalogs.contains_key(digest)).collect::<Vec<_>>() {
@@ -101,7 +101,7 @@ impl Lookout {
         }
     }
 
-    fn say_impaired(&mut self, is_impaired: bool, away: u64) {
+    fn log_impaired(&mut self, is_impaired: bool, away: u64) {
         if std::mem::replace(&mut self.was_impaired, is_impaired) == is_impaired {
             return;
         }
@@ -112,8 +112,8 @@ impl Lookout {
         }
     }
 
-    fn say_apart(&mut self, is_skewed: bool) {
-        if !std::mem::replace(&mut self.was_apart, is_skewed) && is_skewed {
+    fn log_skew(&mut self, is_skewed: bool) {
+        if !std::mem::replace(&mut self.was_skewed, is_skewed) && is_skewed {
             warn!("clock skew between hub replicas: maintenance windows count as closed until they agree; check NTP");
         }
     }
@@ -133,12 +133,12 @@ mod tests {
             ..Rollout::new(1, Digest::default(), Digest::default(), RolloutPolicySpec::built_in())
         };
         let bundle = |state| Arc::new(Bundle { rollout: Some(Arc::new(rollout(state))), ..Bundle::new() });
-        let (mut fleet, mut lookout) = (Fleet::new("h"), Lookout::default());
+        let (mut fleet, mut monitor) = (Fleet::new("h"), RolloutMonitor::default());
         fleet.bundles.insert("main/web".into(), bundle(State::Done));
-        assert!(!lookout.has_news(&fleet) && !lookout.has_news(&fleet));
+        assert!(!monitor.has_active_rollout(&fleet) && !monitor.has_active_rollout(&fleet));
         fleet.bundles.insert("main/web".into(), bundle(State::Running));
-        assert!(lookout.has_news(&fleet));
+        assert!(monitor.has_active_rollout(&fleet));
         fleet.bundles.remove("main/web");
-        assert!(!lookout.has_news(&fleet) && lookout.quiet.is_empty());
+        assert!(!monitor.has_active_rollout(&fleet) && monitor.idle.is_empty());
     }
 }

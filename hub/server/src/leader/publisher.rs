@@ -22,15 +22,15 @@ use tracing::{error, info};
 
 use super::Refused;
 use crate::metrics::Metrics;
-use crate::sources::ROOT;
-use crate::status::{Node, unix_millis};
+use crate::sources::ROOT_SOURCE;
+use crate::status::{StatusStore, unix_millis};
 use crate::storage::body_cache::Bodies;
-use crate::storage::defects::{Defects, Noted};
+use crate::storage::defects::{Defects, RenderNote};
 use crate::storage::state_machine::State;
 
 /// A source's head commit, parsed and rendered. Its bodies are durable.
 #[derive(Clone)]
-pub struct Prepared {
+pub struct PreparedCommit {
     pub source: String,
     pub commit: String,
     pub catalog: Arc<Catalog>,
@@ -42,14 +42,14 @@ pub struct Prepared {
     pub tools: Tools,
     /// Defects that do not depend on a cluster.
     pub defects: Vec<Defect>,
-    pub notes: Vec<Noted>,
+    pub notes: Vec<RenderNote>,
 }
 
 /// The renderings that goals still need, by source.
-pub type Missing = BTreeMap<String, Asked>;
+pub type MissingRenderings = BTreeMap<String, RenderRequest>;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Asked {
+pub struct RenderRequest {
     pub commit: String,
     pub inputs: Arc<Vec<RenderInput>>,
 }
@@ -59,62 +59,62 @@ const RENDERINGS_PER_COMMAND: usize = 400;
 const _: () = assert!(RENDERINGS_PER_COMMAND * 2 * 40 < limits::ENTRY_BYTES_MAX);
 
 pub(super) struct Publisher {
-    bodies: Arc<Bodies>,
-    node: Arc<Node>,
+    bodies: Arc<BodyCache>,
+    status: Arc<StatusStore>,
     metrics: Arc<Metrics>,
     guard: Guard,
-    heads: BTreeMap<String, Arc<Prepared>>,
+    heads: BTreeMap<String, Arc<PreparedCommit>>,
     dirty: BTreeSet<String>,
     /// Sources whose commit could not be published and will be retried.
     failed: BTreeSet<String>,
     /// The source served last, for round-robin order.
-    turn: String,
+    last_served: String,
     /// The clusters for which goals were last computed.
     clusters: OrdMap<String, Cluster>,
     /// The source whose commands are in flight, and how many remain.
-    under_way: Option<(String, usize)>,
+    in_flight: Option<(String, usize)>,
     /// The inputs of the goals in flight.
-    pending: Option<(String, Arc<Made>)>,
+    pending: Option<(String, Arc<GoalInputs>)>,
     /// The inputs of the goals now in Fleet, by source.
-    last: BTreeMap<String, Arc<Made>>,
+    last: BTreeMap<String, Arc<GoalInputs>>,
     /// Requests additional renderings from the source pollers.
-    missing: watch::Sender<Missing>,
+    missing: watch::Sender<MissingRenderings>,
 }
 
 impl Publisher {
     pub(super) fn new(
-        bodies: Arc<Bodies>,
-        node: Arc<Node>,
+        bodies: Arc<BodyCache>,
+        status: Arc<StatusStore>,
         metrics: Arc<Metrics>,
         guard: Guard,
-        missing: watch::Sender<Missing>,
+        missing: watch::Sender<MissingRenderings>,
     ) -> Self {
         Self {
             bodies,
-            node,
+            status,
             metrics,
             guard,
             heads: BTreeMap::new(),
             dirty: BTreeSet::new(),
             failed: BTreeSet::new(),
-            turn: String::new(),
+            last_served: String::new(),
             clusters: OrdMap::new(),
-            under_way: None,
+            in_flight: None,
             pending: None,
             last: BTreeMap::new(),
             missing,
         }
     }
 
-    pub(super) fn prepared(&mut self, prepared: Arc<Prepared>) {
+    pub(super) fn prepared(&mut self, prepared: Arc<PreparedCommit>) {
         let source = prepared.source.clone();
-        if source != ROOT && !self.heads.contains_key(ROOT) {
+        if source != ROOT_SOURCE && !self.heads.contains_key(ROOT_SOURCE) {
             // If the poller has a more specific error, status shows that instead.
-            let reason = format!("waiting for the root source {ROOT}, which declares the clusters, to be read");
-            self.node.source(&source, |state| state.unpublished = Some(reason));
+            let reason = format!("waiting for the root source {ROOT_SOURCE}, which declares the clusters, to be read");
+            self.status.update_source(&source, |state| state.unpublished = Some(reason));
         }
         let before = self.heads.insert(source.clone(), Arc::clone(&prepared));
-        let is_same = |before: &Prepared| {
+        let is_same = |before: &PreparedCommit| {
             before.catalog.clusters == prepared.catalog.clusters
                 && before.catalog.variable_sets == prepared.catalog.variable_sets
                 && before.catalog.health_checks == prepared.catalog.health_checks
@@ -141,17 +141,17 @@ impl Publisher {
     }
 
     /// The next commands to propose, if any.
-    pub(super) async fn next(&mut self, state: &State) -> Result<Option<Vec<Command>>, String> {
-        if self.under_way.is_some() {
+    pub(super) async fn next(&mut self, state: &FleetState) -> Result<Option<Vec<Command>>, String> {
+        if self.in_flight.is_some() {
             return Ok(None);
         }
-        self.look_at(&state.fleet().clusters);
+        self.track_clusters(&state.fleet().clusters);
         // Move on to the next source if one produces no commands.
         while let Some(source) = self.ready() {
-            self.turn.clone_from(&source);
-            let made = self.commands_of(source, state).await?;
-            if made.is_some() {
-                return Ok(made);
+            self.last_served.clone_from(&source);
+            let computed = self.commands_of(source, state).await?;
+            if computed.is_some() {
+                return Ok(computed);
             }
         }
         Ok(None)
@@ -160,31 +160,34 @@ impl Publisher {
     /// The next dirty source. Others wait for the root, because without its cluster declarations they would get wrong
     /// variables.
     fn ready(&self) -> Option<String> {
-        let is_ready = |source: &&String| *source == ROOT || self.heads.contains_key(ROOT);
-        in_turn(&self.dirty, &self.turn).find(is_ready).cloned()
+        let is_ready = |source: &&String| *source == ROOT_SOURCE || self.heads.contains_key(ROOT_SOURCE);
+        round_robin(&self.dirty, &self.last_served).find(is_ready).cloned()
     }
 
     /// Computes a source's commands. The source stays dirty if clusters must be declared first.
-    async fn commands_of(&mut self, source: String, state: &State) -> Result<Option<Vec<Command>>, String> {
+    async fn commands_of(&mut self, source: String, state: &FleetState) -> Result<Option<Vec<Command>>, String> {
         let Some(head) = self.heads.get(&source).cloned() else {
             self.dirty.remove(&source);
             return Ok(None);
         };
         let (bodies, guard, work) = (Arc::clone(&self.bodies), self.guard.clone(), state.clone());
         let (all, last) = (self.catalogs(), self.last.get(&source).cloned());
-        let made = spawn_blocking(move || say(work.fleet(), head, all, &bodies, &guard, last.as_deref())).await;
-        let made = made.map_err(|_| "publishing panicked; this is a bug in drover-hub".to_owned())?;
-        match made {
-            Ok(Said::Declaration(command)) => {
+        let computed = spawn_blocking(move || plan(work.fleet(), head, all, &bodies, &guard, last.as_deref())).await;
+        let computed = computed.map_err(|_| "publishing panicked; this is a bug in drover-hub".to_owned())?;
+        match computed {
+            Ok(Planned::Declaration(command)) => {
                 // Goals follow once the clusters have their numbers.
-                self.under_way = Some((source, 1));
+                self.in_flight = Some((source, 1));
                 Ok(Some(vec![*command]))
             }
-            Ok(Said::Goals { mut commands, missing, made }) => {
+            Ok(Planned::Goals { mut commands, missing, computed }) => {
                 self.dirty.remove(&source);
-                self.metrics.defects(&source, made.wrong);
-                self.ask_for(&source, Asked { commit: made.head.commit.clone(), inputs: Arc::new(missing) });
-                self.pending = Some((source.clone(), made));
+                self.metrics.defects(&source, computed.error_count);
+                self.request_renderings(
+                    &source,
+                    RenderRequest { commit: computed.head.commit.clone(), inputs: Arc::new(missing) },
+                );
+                self.pending = Some((source.clone(), computed));
                 commands.extend(self.collect(state.fleet()));
                 if commands.is_empty() {
                     self.took_effect(&source);
@@ -192,7 +195,7 @@ impl Publisher {
                     return Ok(None);
                 }
                 info!(source, commands = commands.len(), "publishing");
-                self.under_way = Some((source, commands.len()));
+                self.in_flight = Some((source, commands.len()));
                 Ok(Some(commands))
             }
             Err(reason) => {
@@ -204,11 +207,11 @@ impl Publisher {
     }
 
     /// Records the result of a proposed entry.
-    pub(super) fn settled(&mut self, entry: &Entry, error: Option<&Refused>) {
-        let ours = entry.commands.iter().filter(|command| is_ours(command)).count();
-        let Some((source, remaining)) = self.under_way.take() else { return };
-        let remaining = remaining.saturating_sub(ours);
-        if let Some(refused) = error.filter(|_| ours > 0) {
+    pub(super) fn settled(&mut self, entry: &Entry, error: Option<&CommandError>) {
+        let own = entry.commands.iter().filter(|command| is_publish_command(command)).count();
+        let Some((source, remaining)) = self.in_flight.take() else { return };
+        let remaining = remaining.saturating_sub(own);
+        if let Some(refused) = error.filter(|_| own > 0) {
             self.dirty.remove(&source);
             self.failed(&source, &refused.to_string());
         } else if remaining == 0 {
@@ -217,23 +220,23 @@ impl Publisher {
         if remaining == 0 && !self.dirty.contains(&source) && !self.failed.contains(&source) {
             self.published(&source);
         }
-        self.under_way = (remaining > 0).then_some((source, remaining));
+        self.in_flight = (remaining > 0).then_some((source, remaining));
     }
 
     /// The catalogs of all sources, the root's first.
     fn catalogs(&self) -> Vec<Arc<Catalog>> {
-        let (root, others): (Vec<_>, Vec<_>) = self.heads.iter().partition(|(name, _)| *name == ROOT);
+        let (root, others): (Vec<_>, Vec<_>) = self.heads.iter().partition(|(name, _)| *name == ROOT_SOURCE);
         root.into_iter().chain(others).map(|(_, head)| Arc::clone(&head.catalog)).collect()
     }
 
-    fn ask_for(&self, source: &str, asked: Asked) {
+    fn request_renderings(&self, source: &str, request: RenderRequest) {
         self.missing.send_if_modified(|all| {
             let before = all.remove(source);
-            if asked.inputs.is_empty() {
+            if request.inputs.is_empty() {
                 return false;
             }
-            let is_new = before.is_none_or(|before| before != asked);
-            all.insert(source.to_owned(), asked);
+            let is_new = before.is_none_or(|before| before != request);
+            all.insert(source.to_owned(), request);
             is_new
         });
     }
@@ -245,19 +248,19 @@ impl Publisher {
         error!(source, reason, "cannot publish the commit; will retry");
         self.failed.insert(source.to_owned());
         let reason = format!("cannot publish the commit: {reason}");
-        self.node.source(source, |state| state.unpublished = Some(reason));
+        self.status.update_source(source, |state| state.unpublished = Some(reason));
     }
 
     /// Records that the goals in flight are now in Fleet.
     fn took_effect(&mut self, source: &str) {
-        if let Some((_, made)) = self.pending.take_if(|(pending, _)| pending == source) {
-            self.last.insert(source.to_owned(), made);
+        if let Some((_, computed)) = self.pending.take_if(|(pending, _)| pending == source) {
+            self.last.insert(source.to_owned(), computed);
         }
     }
 
     fn published(&self, source: &str) {
-        if self.node.is_unpublished(source) {
-            self.node.source(source, |state| state.unpublished = None);
+        if self.status.is_unpublished(source) {
+            self.status.update_source(source, |state| state.unpublished = None);
         }
     }
 
@@ -278,7 +281,7 @@ impl Publisher {
     }
 
     /// Marks every source dirty if the clusters changed in a way that can affect goals.
-    fn look_at(&mut self, clusters: &OrdMap<String, Cluster>) {
+    fn track_clusters(&mut self, clusters: &OrdMap<String, Cluster>) {
         let changed = self.clusters.diff(clusters).any(|change| match change {
             DiffItem::Add(_, one) | DiffItem::Remove(_, one) => facts(one).is_some(),
             // After a recovery, a resynced cluster may have reported bundles that their source must evaluate.
@@ -294,20 +297,20 @@ impl Publisher {
 }
 
 /// Round-robin order, starting after `last`, so that a busy source cannot starve the others.
-fn in_turn<'a>(sources: &'a BTreeSet<String>, last: &'a str) -> impl Iterator<Item = &'a String> {
+fn round_robin<'a>(sources: &'a BTreeSet<String>, last: &'a str) -> impl Iterator<Item = &'a String> {
     let after = (Bound::Excluded(last), Bound::Unbounded);
     sources.range::<str, _>(after).chain(sources.range::<str, _>((Bound::Unbounded, Bound::Included(last))))
 }
 
-fn is_ours(command: &Command) -> bool {
+fn is_publish_command(command: &Command) -> bool {
     use Command::{Collect, Declare, Goal, Heads, Publish, Rendered};
     matches!(command, Declare { .. } | Rendered { .. } | Collect { .. } | Heads(_) | Goal(_) | Publish(_))
 }
 
 /// The cluster's number and labels; `None` if nothing may be assigned to it.
 fn facts(cluster: &Cluster) -> Option<(u32, BTreeMap<String, String>)> {
-    let counts = cluster.is_assignable() && !cluster.declaration_removed;
-    counts.then(|| (cluster.number, cluster.labels()))
+    let is_assignable = cluster.is_assignable() && !cluster.declaration_removed;
+    is_assignable.then(|| (cluster.number, cluster.labels()))
 }
 
 pub fn assignable(fleet: &Fleet) -> impl Iterator<Item = ClusterFacts> {
@@ -319,76 +322,77 @@ pub fn assignable(fleet: &Fleet) -> impl Iterator<Item = ClusterFacts> {
 
 /// The inputs from which a source's goals were computed.
 #[derive(Clone)]
-struct Made {
-    head: Arc<Prepared>,
+struct GoalInputs {
+    head: Arc<PreparedCommit>,
     all: Vec<Arc<Catalog>>,
     clusters: Vec<ClusterFacts>,
     /// The bundles that have goals.
     bundles: BTreeSet<String>,
     /// The number of defects, excluding notes.
-    wrong: usize,
+    error_count: usize,
 }
 
-enum Said {
+enum Planned {
     Declaration(Box<Command>),
     /// `missing` must be rendered before the goals are complete.
     Goals {
         commands: Vec<Command>,
         missing: Vec<RenderInput>,
-        made: Arc<Made>,
+        computed: Arc<GoalInputs>,
     },
 }
 
-fn say(
+fn plan(
     fleet: &Fleet,
-    head: Arc<Prepared>,
+    head: Arc<PreparedCommit>,
     all: Vec<Arc<Catalog>>,
-    bodies: &Bodies,
+    bodies: &BodyCache,
     guard: &Guard,
-    last: Option<&Made>,
-) -> Result<Said, String> {
+    last: Option<&GoalInputs>,
+) -> Result<Planned, String> {
     let declared = head.catalog.clusters.iter().map(|(name, cluster)| (name.clone(), cluster.labels.clone())).collect();
     if let Some(command) = publish::declare(fleet, &head.source, &declared) {
-        return Ok(Said::Declaration(Box::new(command)));
+        return Ok(Planned::Declaration(Box::new(command)));
     }
     // The per-cluster bundle limit needs the goals of all bundles, but only if the fleet has enough bundles to exceed
     // it.
     let new_items = head.catalog.bundles.keys().filter(|name| !fleet.bundles.contains_key(*name)).count();
     let is_below_limit = fleet.bundles.len() + new_items <= limits::BUNDLES_PER_CLUSTER_MAX;
-    let mut made = Made { head, all, clusters: assignable(fleet).collect(), bundles: BTreeSet::new(), wrong: 0 };
-    let common = made.common();
+    let mut computed =
+        GoalInputs { head, all, clusters: assignable(fleet).collect(), bundles: BTreeSet::new(), error_count: 0 };
+    let common = computed.common();
     let before = last.filter(|_| is_below_limit).map(|last| (last, last.common()));
     let last =
         before.as_ref().map(|(last, common)| desired::Last { inputs: last.inputs(common), bundles: &last.bundles });
-    let mut goals = desired::goals_after(made.inputs(&common), guard, last);
+    let mut goals = desired::goals_after(computed.inputs(&common), guard, last);
     let missing = std::mem::take(&mut goals.missing);
     if !is_below_limit {
-        hold_crowded(fleet, &made.head.catalog, &mut goals);
+        hold_crowded(fleet, &computed.head.catalog, &mut goals);
     }
     let bundles = goals.bundles.keys().chain(&goals.same).cloned().collect();
-    let known = fleet.sources.get(&made.head.source).and_then(|source| source.head.as_ref());
+    let known = fleet.sources.get(&computed.head.source).and_then(|source| source.head.as_ref());
     let before = known.and_then(|head| serde_json::from_slice(&bodies.get(&head.defects)?).ok());
-    let mut defects = made.head.defects.clone();
+    let mut defects = computed.head.defects.clone();
     defects.append(&mut goals.defects);
     defects.sort();
     defects.dedup();
-    let wrong = defects.iter().filter(|defect| !defect.note).count();
-    let defects = Defects::of(defects, before.as_ref(), unix_millis()).with_notes(made.head.notes.clone());
-    let wanted = store(&made, goals, &defects, bodies).map_err(|error| error.to_string())?;
-    let mut commands = rendered(fleet, &made.head);
+    let error_count = defects.iter().filter(|defect| !defect.note).count();
+    let defects = Defects::of(defects, before.as_ref(), unix_millis()).with_notes(computed.head.notes.clone());
+    let wanted = store(&computed, goals, &defects, bodies).map_err(|error| error.to_string())?;
+    let mut commands = rendered(fleet, &computed.head);
     commands.extend(publish::publish(fleet, &wanted));
     drop(common);
-    (made.bundles, made.wrong) = (bundles, wrong);
-    Ok(Said::Goals { commands, missing, made: Arc::new(made) })
+    (computed.bundles, computed.error_count) = (bundles, error_count);
+    Ok(Planned::Goals { commands, missing, computed: Arc::new(computed) })
 }
 
-impl Made {
+impl GoalInputs {
     fn common(&self) -> Common<'_> {
         Common::of(self.all.iter().map(|catalog| &**catalog))
     }
 
     fn inputs<'a>(&'a self, common: &'a Common<'a>) -> Inputs<'a> {
-        let Prepared { catalog, wanted, renderings, tools, .. } = &*self.head;
+        let PreparedCommit { catalog, wanted, renderings, tools, .. } = &*self.head;
         Inputs { catalog, common, wanted, clusters: &self.clusters, renderings, tools }
     }
 }
@@ -408,7 +412,7 @@ fn hold_crowded(fleet: &Fleet, catalog: &Catalog, goals: &mut Goals) {
 }
 
 /// Commands that record renderings not yet in the log.
-fn rendered(fleet: &Fleet, prepared: &Prepared) -> Vec<Command> {
+fn rendered(fleet: &Fleet, prepared: &PreparedCommit) -> Vec<Command> {
     let new_items: Vec<(Digest, Digest)> = prepared
         .renderings
         .done
@@ -420,9 +424,14 @@ fn rendered(fleet: &Fleet, prepared: &Prepared) -> Vec<Command> {
 }
 
 /// Stores the bodies that the goals reference, and returns the head to publish.
-fn store(made: &Made, goals: Goals, defects: &Defects, bodies: &Bodies) -> Result<Head, hub_store::StoreError> {
-    let prepared = &made.head;
-    let gap = goals.gap(&prepared.catalog, &made.clusters);
+fn store(
+    computed: &GoalInputs,
+    goals: Goals,
+    defects: &Defects,
+    bodies: &BodyCache,
+) -> Result<Head, hub_store::StoreError> {
+    let prepared = &computed.head;
+    let gap = goals.gap(&prepared.catalog, &computed.clusters);
     // Serializing to memory cannot fail, and an empty body would be rejected on decoding.
     let defects = serde_json::to_vec(defects).unwrap_or_default();
     let defects_digest = Digest::of(&defects);
@@ -462,10 +471,10 @@ mod tests {
     #[test]
     fn serves_sources_round_robin() {
         let sources: BTreeSet<String> = ["a", "b", "main"].map(str::to_owned).into();
-        let turns = |last: &str| in_turn(&sources, last).map(|name| &**name).collect::<Vec<_>>().join(" ");
-        assert_eq!(turns(""), "a b main");
-        assert_eq!(turns("a"), "b main a");
-        assert_eq!(turns("main"), "a b main");
-        assert_eq!(turns("gone"), "main a b");
+        let order = |last: &str| round_robin(&sources, last).map(|name| &**name).collect::<Vec<_>>().join(" ");
+        assert_eq!(order(""), "a b main");
+        assert_eq!(order("a"), "b main a");
+        assert_eq!(order("main"), "a b main");
+        assert_eq!(order("gone"), "main a b");
     }
 }

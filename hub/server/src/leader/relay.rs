@@ -19,20 +19,20 @@ use tokio::time::timeout;
 use tonic::Status;
 use tracing::debug;
 
-use crate::leader::{Done, Refused};
-use crate::replicas::{Replicas, within};
-use crate::storage::state_machine::{Applied, State};
+use crate::leader::{CommandError, CommandOutput};
+use crate::replicas::{Replicas, with_timeout};
+use crate::storage::state_machine::{Applied, FleetState};
 
 /// A cluster and a bundle.
-type Pair = (String, String);
+type ReportKey = (String, String);
 
-struct Unseen {
+struct PendingReport {
     session: SessionId,
     report: Arc<Report>,
     sent: Option<(Instant, u64)>,
 }
 
-impl Unseen {
+impl PendingReport {
     fn is_due(&self, to: u64) -> bool {
         let interval = Duration::from_secs(limits::RELAY_AGAIN_SECS);
         self.sent.is_none_or(|(at, leader)| leader != to || at.elapsed() >= interval)
@@ -43,49 +43,53 @@ pub struct Relay {
     replicas: Replicas,
     applied: watch::Receiver<Applied>,
     /// Reports that this replica's Fleet does not reflect yet.
-    unseen: BTreeMap<Pair, Unseen>,
+    pending: BTreeMap<ReportKey, PendingReport>,
     /// The log index at which all reports were last compared with Fleet.
-    looked_at: u64,
+    checked_index: u64,
 }
 
 impl Relay {
     #[must_use]
     pub fn new(replicas: Replicas, applied: watch::Receiver<Applied>) -> Self {
-        Self { replicas, applied, unseen: BTreeMap::new(), looked_at: 0 }
+        Self { replicas, applied, pending: BTreeMap::new(), checked_index: 0 }
     }
 
     /// Forwards a command and waits until this replica has applied it. After `NoLeader` the result is unknown, and the
     /// caller may retry.
-    pub fn command(&self, to: u64, command: Command) -> impl Future<Output = Result<Done, Refused>> + use<> {
+    pub fn command(
+        &self,
+        to: u64,
+        command: Command,
+    ) -> impl Future<Output = Result<CommandOutput, CommandError>> + use<> {
         let (replicas, mut applied) = (self.replicas.clone(), self.applied.clone());
         async move {
             let forward = async {
                 let done = replicas.command(to, command).await?;
                 let applied_here = applied.wait_for(|now| now.index >= done.index).await;
-                applied_here.map(|_| done).map_err(|_| Refused::Stopped)
+                applied_here.map(|_| done).map_err(|_| CommandError::Stopped)
             };
             let limit = Duration::from_secs(limits::RELAY_SECS_MAX);
-            timeout(limit, forward).await.unwrap_or(Err(Refused::Leaderless))
+            timeout(limit, forward).await.unwrap_or(Err(CommandError::NoLeader))
         }
     }
 
     /// Queues reports for forwarding.
-    pub fn take(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
+    pub fn enqueue(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
         for (cluster, session, report) in reports {
-            self.unseen.insert((cluster, report.bundle.clone()), Unseen { session, report, sent: None });
+            self.pending.insert((cluster, report.bundle.clone()), PendingReport { session, report, sent: None });
         }
     }
 
     /// Requeues reports that Fleet does not reflect. An older report may have reached the leader after a newer one.
-    pub fn look_again(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
-        let state = State::of(&self.applied.borrow());
-        if std::mem::replace(&mut self.looked_at, state.index) == state.index {
+    pub fn requeue_unapplied(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
+        let state = FleetState::of(&self.applied.borrow());
+        if std::mem::replace(&mut self.checked_index, state.index) == state.index {
             return;
         }
         for (cluster, session, report) in reports {
             if is_news(state.fleet(), &cluster, session, &report) {
-                let pair = (cluster, report.bundle.clone());
-                self.unseen.entry(pair).or_insert(Unseen { session, report, sent: None });
+                let key = (cluster, report.bundle.clone());
+                self.pending.entry(key).or_insert(PendingReport { session, report, sent: None });
             }
         }
     }
@@ -101,14 +105,14 @@ impl Relay {
 
     /// Sends the reports that are due, after dropping those that Fleet already reflects or does not need.
     pub async fn report(&mut self, to: u64) {
-        let state = State::of(&self.applied.borrow());
-        self.unseen.retain(|(cluster, _), one| is_news(state.fleet(), cluster, one.session, &one.report));
-        let due = self.unseen.iter().filter(|(_, one)| one.is_due(to));
-        let due: Vec<Pair> = due.map(|(pair, _)| pair.clone()).collect();
+        let state = FleetState::of(&self.applied.borrow());
+        self.pending.retain(|(cluster, _), one| is_news(state.fleet(), cluster, one.session, &one.report));
+        let due = self.pending.iter().filter(|(_, one)| one.is_due(to));
+        let due: Vec<ReportKey> = due.map(|(key, _)| key.clone()).collect();
         for part in due.chunks(limits::RELAYED_REPORTS_MAX) {
-            let reports = part.iter().filter_map(|pair| {
-                let one = self.unseen.get(pair)?;
-                encode(&pair.0, one.session, &one.report, 0)
+            let reports = part.iter().filter_map(|key| {
+                let one = self.pending.get(key)?;
+                encode(&key.0, one.session, &one.report, 0)
             });
             let request = ReportRequest { reports: reports.collect() };
             if let Err(status) = self.replicas.report(to, request).await {
@@ -116,33 +120,33 @@ impl Relay {
                 return self.is_heard(false);
             }
             self.is_heard(true);
-            for pair in part {
-                if let Some(one) = self.unseen.get_mut(pair) {
+            for key in part {
+                if let Some(one) = self.pending.get_mut(key) {
                     one.sent = Some((Instant::now(), to));
                 }
             }
         }
-        if self.unseen.is_empty() {
+        if self.pending.is_empty() {
             self.is_heard(true);
         }
     }
 }
 
 impl Replicas {
-    async fn command(&self, to: u64, command: Command) -> Result<Done, Refused> {
+    async fn command(&self, to: u64, command: Command) -> Result<CommandOutput, CommandError> {
         let entry = Entry { parent: 0, at_unix_millis: 0, commands: vec![command] }.encode();
-        let mut client = self.client(to).map_err(|_| Refused::Leaderless)?;
+        let mut client = self.client(to).map_err(|_| CommandError::NoLeader)?;
         let response = client.command(CommandRequest { entry: entry.into() }).await;
         match response.map(|response| response.into_inner().outcome) {
-            Ok(Some(Outcome::Done(done))) => Ok(Done { index: done.applied_index, message: done.message }),
-            Ok(Some(Outcome::Refused(reason))) => Err(Refused::Because(reason)),
-            Ok(None) | Err(_) => Err(Refused::Leaderless),
+            Ok(Some(Outcome::Done(done))) => Ok(CommandOutput { index: done.applied_index, message: done.message }),
+            Ok(Some(Outcome::Refused(reason))) => Err(CommandError::Rejected(reason)),
+            Ok(None) | Err(_) => Err(CommandError::NoLeader),
         }
     }
 
     async fn report(&self, to: u64, request: ReportRequest) -> Result<(), Status> {
         let mut client = self.client(to)?;
-        within(client.report(request)).await.map(drop)
+        with_timeout(client.report(request)).await.map(drop)
     }
 }
 

@@ -25,17 +25,17 @@ pub(super) fn inputs(
 
 /// The last variant rendered for each bundle and cluster. It may not be in the log yet when the next commit arrives.
 #[derive(Default)]
-pub(super) struct Latest(BTreeMap<(String, String), Digest>);
+pub(super) struct LatestVariants(BTreeMap<(String, String), Digest>);
 
-impl Latest {
-    pub(super) fn note(&mut self, input: &RenderInput, variant: Digest) {
+impl LatestVariants {
+    pub(super) fn record(&mut self, input: &RenderInput, variant: Digest) {
         if let Some(instance) = &input.instance {
             self.0.insert((input.bundle.clone(), instance.cluster.clone()), variant);
         }
     }
 
     /// Sets [`Instance::previous`]: the newest goal first, then the running variant, also of bundles that this one replaces.
-    pub(super) fn set_previous(&self, input: &mut RenderInput, fleet: &Fleet, bodies: &Bodies) {
+    pub(super) fn set_previous(&self, input: &mut RenderInput, fleet: &Fleet, bodies: &BodyCache) {
         let Some(instance) = &mut input.instance else { return };
         let number = fleet.clusters.get(&instance.cluster).map(|cluster| cluster.number);
         let bundles =
@@ -53,7 +53,7 @@ impl Latest {
 
 /// The objects of the template and of the previous variants; `None` while a body is missing on this replica. Rendering without it
 /// would change the cluster's passwords.
-pub(super) fn load(instance: &Instance, bodies: &Bodies) -> Option<(Vec<Object>, Vec<Object>)> {
+pub(super) fn load(instance: &Instance, bodies: &BodyCache) -> Option<(Vec<Object>, Vec<Object>)> {
     let objects = |digests: &[Digest]| -> Option<Vec<Object>> {
         digests.iter().map(|digest| Some(Object { digest: *digest, body: bodies.get(digest)? })).collect()
     };

@@ -15,18 +15,18 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 /// The running jobs. `T` is the result of one rendering.
-pub(super) struct UnderWay<T> {
-    words: SelectAll<Words<T>>,
+pub(super) struct Jobs<T> {
+    messages: SelectAll<Messages<T>>,
     /// By job, the inputs that have no result yet.
-    works: BTreeMap<u64, BTreeSet<Digest>>,
+    unfinished: BTreeMap<u64, BTreeSet<Digest>>,
     wanted: Wanted,
     next: u64,
 }
 
-type Words<T> = Pin<Box<dyn Stream<Item = Word<T>> + Send + Sync>>;
+type Messages<T> = Pin<Box<dyn Stream<Item = Message<T>> + Send + Sync>>;
 
-enum Word<T> {
-    Over(u64, Box<(RenderInput, T)>),
+enum Message<T> {
+    Finished(u64, Box<(RenderInput, T)>),
     /// The input was cancelled, before or during its rendering.
     Skipped(u64, Digest),
     /// The job will send nothing more.
@@ -34,8 +34,8 @@ enum Word<T> {
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) enum Came<T> {
-    Over(Box<(RenderInput, T)>),
+pub(super) enum JobEvent<T> {
+    Finished(Box<(RenderInput, T)>),
     /// An input was cancelled, but is now wanted again.
     Skipped,
     /// A job ended without a result for a wanted input.
@@ -57,40 +57,40 @@ impl Wanted {
 }
 
 /// A job's sender for results.
-pub(super) struct Teller<T> {
-    work: u64,
-    sender: mpsc::Sender<Word<T>>,
+pub(super) struct Reporter<T> {
+    job: u64,
+    sender: mpsc::Sender<Message<T>>,
     pub(super) wanted: Wanted,
 }
 
-impl<T> Teller<T> {
-    pub(super) fn tell(&self, input: RenderInput, became: T) {
-        self.say(Word::Over(self.work, Box::new((input, became))));
+impl<T> Reporter<T> {
+    pub(super) fn report(&self, input: RenderInput, outcome: T) {
+        self.send(Message::Finished(self.job, Box::new((input, outcome))));
     }
 
     pub(super) fn skip(&self, input: Digest) {
-        self.say(Word::Skipped(self.work, input));
+        self.send(Message::Skipped(self.job, input));
     }
 
-    fn say(&self, word: Word<T>) {
+    fn send(&self, message: Message<T>) {
         // The channel has capacity for every input. If it is closed, the result is not needed.
-        drop(self.sender.try_send(word));
+        drop(self.sender.try_send(message));
     }
 }
 
-impl<T> Default for UnderWay<T> {
+impl<T> Default for Jobs<T> {
     fn default() -> Self {
-        Self { words: SelectAll::new(), works: BTreeMap::new(), wanted: Wanted::default(), next: 0 }
+        Self { messages: SelectAll::new(), unfinished: BTreeMap::new(), wanted: Wanted::default(), next: 0 }
     }
 }
 
-impl<T> Drop for UnderWay<T> {
+impl<T> Drop for Jobs<T> {
     fn drop(&mut self) {
         self.wanted.lock().clear();
     }
 }
 
-impl<T: Send + 'static> UnderWay<T> {
+impl<T: Send + 'static> Jobs<T> {
     /// Replaces the set of wanted inputs.
     pub(super) fn want(&mut self, inputs: BTreeSet<Digest>) {
         *self.wanted.lock() = inputs;
@@ -101,65 +101,65 @@ impl<T: Send + 'static> UnderWay<T> {
     }
 
     /// Starts a job, which ends when its reporter is dropped. Returns the job's id.
-    pub(super) fn begin(&mut self, inputs: impl Iterator<Item = Digest>, work: impl FnOnce(Teller<T>)) -> u64 {
+    pub(super) fn start(&mut self, inputs: impl Iterator<Item = Digest>, job: impl FnOnce(Reporter<T>)) -> u64 {
         let (id, inputs): (u64, BTreeSet<Digest>) = (self.next, inputs.collect());
         self.next += 1;
-        let (sender, words) = mpsc::channel(inputs.len().max(1));
-        self.words.push(Box::pin(ReceiverStream::new(words).chain(once(async move { Word::End(id) }))));
-        self.works.insert(id, inputs);
-        work(Teller { work: id, sender, wanted: self.wanted.clone() });
+        let (sender, messages) = mpsc::channel(inputs.len().max(1));
+        self.messages.push(Box::pin(ReceiverStream::new(messages).chain(once(async move { Message::End(id) }))));
+        self.unfinished.insert(id, inputs);
+        job(Reporter { job: id, sender, wanted: self.wanted.clone() });
         id
     }
 
     /// Whether a job still has inputs without a result.
-    pub(super) fn goes_on(&self, work: u64) -> bool {
-        self.works.get(&work).is_some_and(|remaining| !remaining.is_empty())
+    pub(super) fn is_running(&self, job: u64) -> bool {
+        self.unfinished.get(&job).is_some_and(|remaining| !remaining.is_empty())
     }
 
     /// Whether any job is working on this input.
     pub(super) fn has(&self, input: &Digest) -> bool {
-        self.works.values().any(|inputs| inputs.contains(input))
+        self.unfinished.values().any(|inputs| inputs.contains(input))
     }
 
     /// Whether any wanted input has no result yet.
-    pub(super) fn is_any(&self) -> bool {
+    pub(super) fn has_unfinished(&self) -> bool {
         let wanted = self.wanted.lock();
-        self.works.values().flatten().any(|input| wanted.contains(input))
+        self.unfinished.values().flatten().any(|input| wanted.contains(input))
     }
 
     /// The next event for a wanted input; pending forever if no job is running. Cancel-safe.
-    pub(super) async fn next(&mut self) -> Came<T> {
+    pub(super) async fn next(&mut self) -> JobEvent<T> {
         loop {
-            let Some(word) = self.words.next().await else { pending().await };
-            if let Some(came) = self.heard(word) {
-                return came;
+            let Some(message) = self.messages.next().await else { pending().await };
+            if let Some(event) = self.handle(message) {
+                return event;
             }
         }
     }
 
-    pub(super) fn next_now(&mut self) -> Option<Came<T>> {
+    pub(super) fn next_now(&mut self) -> Option<JobEvent<T>> {
         self.next().now_or_never()
     }
 
-    fn ended(&mut self, work: u64, input: &Digest) {
-        if let Some(remaining) = self.works.get_mut(&work) {
+    fn ended(&mut self, job: u64, input: &Digest) {
+        if let Some(remaining) = self.unfinished.get_mut(&job) {
             remaining.remove(input);
         }
     }
 
-    fn heard(&mut self, word: Word<T>) -> Option<Came<T>> {
-        match word {
-            Word::Over(work, over) => {
-                self.ended(work, &over.0.digest);
-                self.wanted.has(&over.0.digest).then_some(Came::Over(over))
+    fn handle(&mut self, message: Message<T>) -> Option<JobEvent<T>> {
+        match message {
+            Message::Finished(job, finished) => {
+                self.ended(job, &finished.0.digest);
+                self.wanted.has(&finished.0.digest).then_some(JobEvent::Finished(finished))
             }
-            Word::Skipped(work, input) => {
-                self.ended(work, &input);
-                self.wanted.has(&input).then_some(Came::Skipped)
+            Message::Skipped(job, input) => {
+                self.ended(job, &input);
+                self.wanted.has(&input).then_some(JobEvent::Skipped)
             }
-            Word::End(work) => {
-                let remaining = self.works.remove(&work).unwrap_or_default();
-                remaining.iter().any(|input| self.wanted.has(input)).then_some(Came::Lost)
+            Message::End(job) => {
+                let remaining = self.unfinished.remove(&job).unwrap_or_default();
+                remaining.iter().any(|input| self.wanted.has(input)).then_some(JobEvent::Lost)
             }
         }
     }
@@ -179,71 +179,71 @@ mod tests {
     }
 
     /// Starts a job whose results the test sends.
-    fn begun(under_way: &mut UnderWay<u8>, names: &str) -> Teller<u8> {
-        let mut teller = None;
-        let work = under_way.begin(digests(names), |given| teller = Some(given));
-        assert!(under_way.goes_on(work));
-        teller.unwrap()
+    fn start_job(jobs: &mut Jobs<u8>, names: &str) -> Reporter<u8> {
+        let mut reporter = None;
+        let job = jobs.start(digests(names), |given| reporter = Some(given));
+        assert!(jobs.is_running(job));
+        reporter.unwrap()
     }
 
-    fn over(name: &str, became: u8) -> Option<Came<u8>> {
-        Some(Came::Over(Box::new((input(name), became))))
+    fn run(name: &str, outcome: u8) -> Option<JobEvent<u8>> {
+        Some(JobEvent::Finished(Box::new((input(name), outcome))))
     }
 
     #[test]
     fn slow_input_does_not_delay_others() {
-        let mut under_way = UnderWay::default();
-        under_way.want(digests("slow quick other").collect());
-        assert!(under_way.next_now().is_none() && !under_way.is_any());
-        let (first, second) = (begun(&mut under_way, "slow quick"), begun(&mut under_way, "other"));
-        assert!(under_way.has(&input("slow").digest) && under_way.next_now().is_none());
-        first.tell(input("quick"), 1);
-        second.tell(input("other"), 2);
-        let mut came = [under_way.next_now(), under_way.next_now()].map(|came| match came {
-            Some(Came::Over(over)) => (over.0.bundle, over.1),
+        let mut jobs = Jobs::default();
+        jobs.want(digests("slow quick other").collect());
+        assert!(jobs.next_now().is_none() && !jobs.has_unfinished());
+        let (first, second) = (start_job(&mut jobs, "slow quick"), start_job(&mut jobs, "other"));
+        assert!(jobs.has(&input("slow").digest) && jobs.next_now().is_none());
+        first.report(input("quick"), 1);
+        second.report(input("other"), 2);
+        let mut event = [jobs.next_now(), jobs.next_now()].map(|event| match event {
+            Some(JobEvent::Finished(finished)) => (finished.0.bundle, finished.1),
             _ => Default::default(),
         });
-        came.sort();
-        assert_eq!(came, [("other".to_owned(), 2), ("quick".to_owned(), 1)]);
-        assert!(under_way.is_any() && !under_way.has(&input("quick").digest));
-        assert!(under_way.goes_on(0) && !under_way.goes_on(1));
-        first.tell(input("slow"), 3);
+        event.sort();
+        assert_eq!(event, [("other".to_owned(), 2), ("quick".to_owned(), 1)]);
+        assert!(jobs.has_unfinished() && !jobs.has(&input("quick").digest));
+        assert!(jobs.is_running(0) && !jobs.is_running(1));
+        first.report(input("slow"), 3);
         drop((first, second));
-        assert_eq!(under_way.next_now(), over("slow", 3));
-        assert!(under_way.next_now().is_none() && !under_way.is_any());
+        assert_eq!(jobs.next_now(), finished("slow", 3));
+        assert!(jobs.next_now().is_none() && !jobs.has_unfinished());
     }
 
     #[test]
     fn unwanted_inputs_are_cancelled_and_not_reported() {
-        let mut under_way = UnderWay::default();
-        under_way.want(digests("old kept").collect());
-        let teller = begun(&mut under_way, "old kept");
-        under_way.want(digests("kept").collect());
-        under_way.want_also(digests("new"));
-        assert!(!teller.wanted.has(&input("old").digest) && teller.wanted.has(&input("new").digest));
-        assert!(under_way.has(&input("old").digest));
-        teller.skip(input("old").digest);
-        teller.tell(input("kept"), 2);
-        assert_eq!(under_way.next_now(), over("kept", 2));
-        assert!(!under_way.is_any() && !under_way.has(&input("old").digest));
+        let mut jobs = Jobs::default();
+        jobs.want(digests("old kept").collect());
+        let reporter = start_job(&mut jobs, "old kept");
+        jobs.want(digests("kept").collect());
+        jobs.want_also(digests("new"));
+        assert!(!reporter.wanted.has(&input("old").digest) && reporter.wanted.has(&input("new").digest));
+        assert!(jobs.has(&input("old").digest));
+        reporter.skip(input("old").digest);
+        reporter.report(input("kept"), 2);
+        assert_eq!(jobs.next_now(), finished("kept", 2));
+        assert!(!jobs.has_unfinished() && !jobs.has(&input("old").digest));
         // A skipped input that is wanted by the time the message is read yields `Skipped`.
-        under_way.want(digests("again").collect());
-        begun(&mut under_way, "again").skip(input("again").digest);
-        assert_eq!(under_way.next_now(), Some(Came::Skipped));
-        let wanted = teller.wanted.clone();
-        drop(under_way);
+        jobs.want(digests("again").collect());
+        start_job(&mut jobs, "again").skip(input("again").digest);
+        assert_eq!(jobs.next_now(), Some(JobEvent::Skipped));
+        let wanted = reporter.wanted.clone();
+        drop(jobs);
         assert!(!wanted.has(&input("kept").digest), "dropping the tracker cancels everything");
     }
 
     #[test]
     fn failed_job_reports_lost_inputs() {
-        let mut under_way = UnderWay::default();
-        under_way.want(digests("a b").collect());
-        let teller = begun(&mut under_way, "a b c");
-        teller.tell(input("a"), 1);
-        drop(teller);
-        assert_eq!(under_way.next_now(), over("a", 1));
-        assert_eq!(under_way.next_now(), Some(Came::Lost));
-        assert!(under_way.next_now().is_none() && !under_way.has(&input("b").digest));
+        let mut jobs = Jobs::default();
+        jobs.want(digests("a b").collect());
+        let reporter = start_job(&mut jobs, "a b c");
+        reporter.report(input("a"), 1);
+        drop(reporter);
+        assert_eq!(jobs.next_now(), finished("a", 1));
+        assert_eq!(jobs.next_now(), Some(JobEvent::Lost));
+        assert!(jobs.next_now().is_none() && !jobs.has(&input("b").digest));
     }
 }

@@ -17,111 +17,112 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep_until;
 
 use super::batch::{Batch, batches};
-use super::instances::Latest;
-use super::jobs::{Came, Teller, UnderWay};
-use super::retry::Waiting;
-use super::scheduler::Turns;
-use super::worker::{Became, Means, Part, Round, broke, bundle};
+use super::instances::LatestVariants;
+use super::jobs::{JobEvent, Jobs, Reporter};
+use super::retry::RetryQueue;
+use super::scheduler::Scheduler;
+use super::worker::{BatchRun, JobState, RenderOutcome, RenderSteps, bundle, internal_failure};
 use crate::app::Hub;
-use crate::fetch_limiter::Room;
-use crate::leader::{Defects, Noted};
+use crate::fetch_limiter::FetchLimiter;
+use crate::leader::{Defects, RenderNote};
 use crate::storage::body_cache::Bodies;
 
 const HANDOVER: Duration = Duration::from_secs(limits::RENDER_HANDOVER_SECS);
 
-pub(super) struct Renders {
+pub(super) struct RenderResults {
     hub: Arc<Hub>,
     source: String,
     mirror: PathBuf,
     /// Permanent errors, by input digest.
     failed: BTreeMap<Digest, Vec<Defect>>,
-    waiting: Waiting,
+    retries: RetryQueue,
     /// Notes by input digest, loaded from the log on first use.
-    noted: Option<BTreeMap<Digest, Vec<Defect>>>,
-    under_way: UnderWay<Became>,
-    shares: Shares,
-    latest: Latest,
+    noted_by_input: Option<BTreeMap<Digest, Vec<Defect>>>,
+    jobs: Jobs<RenderOutcome>,
+    quotas: SourceQuotas,
+    latest: LatestVariants,
     /// Results that have not been returned to the caller yet.
     fresh: Renderings,
     /// When the first of them arrived.
     since: Option<Instant>,
     /// Set if results were lost, which fails the next call to `render`.
-    trouble: Option<String>,
+    error: Option<String>,
 }
 
 /// Per-source limits, so that one source cannot starve the others.
 #[derive(Clone)]
-struct Shares {
-    turns: Arc<Turns>,
+struct SourceQuotas {
+    scheduler: Arc<Scheduler>,
     /// Limits chart downloads.
-    fetches: Arc<Room>,
+    fetches: Arc<FetchLimiter>,
     /// Limits the batches in memory.
-    parts: Arc<Semaphore>,
+    batches_to_run: Arc<Semaphore>,
 }
 
-impl Default for Shares {
+impl Default for SourceQuotas {
     fn default() -> Self {
-        let parts = Arc::new(Semaphore::new(limits::RENDER_PARTS_MAX));
-        Self { turns: Arc::default(), fetches: Arc::default(), parts }
+        let batches_to_run = Arc::new(Semaphore::new(limits::RENDER_PARTS_MAX));
+        Self { scheduler: Arc::default(), fetches: Arc::default(), batches_to_run }
     }
 }
 
-impl Renders {
+impl RenderResults {
     pub(super) fn new(hub: Arc<Hub>, source: String, mirror: PathBuf) -> Self {
-        let (failed, waiting, under_way) = (BTreeMap::new(), Waiting::default(), UnderWay::default());
-        let (fresh, since, trouble) = (Renderings::default(), None, None);
-        let (noted, shares) = (None, Shares::default());
+        let (failed, retries, jobs) = (BTreeMap::new(), RetryQueue::default(), Jobs::default());
+        let (fresh, since, error) = (Renderings::default(), None, None);
+        let (noted_by_input, quotas) = (None, SourceQuotas::default());
         Self {
             hub,
             source,
             mirror,
             failed,
-            waiting,
-            noted,
-            under_way,
-            shares,
-            latest: Latest::default(),
+            retries,
+            noted_by_input,
+            jobs,
+            quotas,
+            latest: LatestVariants::default(),
             fresh,
             since,
-            trouble,
+            error,
         }
     }
 
     /// Switches to a new commit that needs `current`, and drops everything else. The previous commit's notes are kept,
     /// because the leader may request the same renderings again shortly.
-    pub(super) fn only(&mut self, current: &BTreeSet<Digest>, before: Option<&[Noted]>) {
+    pub(super) fn switch_commit(&mut self, current: &BTreeSet<Digest>, before: Option<&[RenderNote]>) {
         let (hub, source) = (&self.hub, &self.source);
-        let noted = self.noted.get_or_insert_with(|| noted_before(hub.state().fleet(), source, &hub.bodies));
+        let noted_by_input =
+            self.noted_by_input.get_or_insert_with(|| stored_notes(hub.state().fleet(), source, &hub.bodies));
         if let Some(before) = before {
-            let before: BTreeSet<Digest> = before.iter().map(|noted| noted.rendering).collect();
-            noted.retain(|input, _| current.contains(input) || before.contains(input));
+            let before: BTreeSet<Digest> = before.iter().map(|noted_by_input| noted_by_input.rendering).collect();
+            noted_by_input.retain(|input, _| current.contains(input) || before.contains(input));
         }
         self.failed.retain(|input, _| current.contains(input));
-        self.waiting.retain(current);
-        self.under_way.want(current.clone());
+        self.retries.retain(current);
+        self.jobs.want(current.clone());
         // A lost result either belongs to the old commit or is rendered again.
-        self.trouble = None;
+        self.error = None;
         self.fresh.done.retain(|input, _| current.contains(input));
         self.fresh.failed.retain(|input| current.contains(input));
     }
 
     /// Marks additional inputs as wanted.
-    pub(super) fn also(&mut self, inputs: &[RenderInput]) {
-        self.under_way.want_also(inputs.iter().map(|input| input.digest));
+    pub(super) fn want_also(&mut self, inputs: &[RenderInput]) {
+        self.jobs.want_also(inputs.iter().map(|input| input.digest));
     }
 
     /// When the next retry is due.
     pub(super) fn due(&self) -> Option<Instant> {
-        self.waiting.next(|input| self.under_way.has(input))
+        self.retries.next(|input| self.jobs.has(input))
     }
 
     pub(super) fn due_now(&self) -> Vec<RenderInput> {
-        self.waiting.due(Instant::now(), |input| self.under_way.has(input))
+        self.retries.due(Instant::now(), |input| self.jobs.has(input))
     }
 
     /// Postpones the due retries that could not be started.
-    pub(super) fn put_off(&mut self) {
-        self.waiting.put_off(Instant::now(), |input| self.under_way.has(input));
+    pub(super) fn postpone(&mut self) {
+        self.retries.postpone(Instant::now(), |input| self.jobs.has(input));
     }
 
     /// Adds the results for `inputs` to `renderings`: cached ones, and new ones that finish before the deadline.
@@ -134,22 +135,22 @@ impl Renders {
         renderings: &mut Renderings,
     ) -> Result<(), String> {
         let deadline = Instant::now() + HANDOVER;
-        while let Some(came) = self.under_way.next_now() {
-            self.take(came);
+        while let Some(event) = self.jobs.next_now() {
+            self.take(event);
         }
         let missing = self.missing(inputs, before, renderings);
         if !missing.is_empty() {
             // Wait only for the new job: earlier jobs have had their deadline.
-            let work = self.begin(missing, snapshot).await?;
-            while self.under_way.goes_on(work) {
+            let job = self.start(missing, snapshot).await?;
+            while self.jobs.is_running(job) {
                 tokio::select! {
-                    came = self.under_way.next() => self.take(came),
+                    event = self.jobs.next() => self.take(event),
                     () = sleep_until(deadline.into()) => break,
                 }
             }
         }
-        if let Some(trouble) = self.trouble.take() {
-            return Err(trouble);
+        if let Some(error) = self.error.take() {
+            return Err(error);
         }
         self.since = None;
         let fresh = std::mem::take(&mut self.fresh);
@@ -176,13 +177,13 @@ impl Renders {
             if is_fresh || !seen.insert(*digest) {
                 continue;
             }
-            let is_running = self.under_way.has(digest);
-            let is_retrying = self.waiting.is_early(digest, now) || is_running && self.waiting.has(digest);
+            let is_running = self.jobs.has(digest);
+            let is_retrying = self.retries.is_backing_off(digest, now) || is_running && self.retries.has(digest);
             if self.failed.contains_key(digest) || is_retrying {
                 renderings.failed.insert(input.digest);
-            } else if let Some(rendering) = known(state.fleet(), &self.hub.bodies, &input, before(&input)) {
+            } else if let Some(rendering) = cached(state.fleet(), &self.hub.bodies, &input, before(&input)) {
                 // Another source may have rendered it.
-                self.waiting.settled(digest);
+                self.retries.settled(digest);
                 renderings.done.insert(input.digest, rendering);
             } else if !is_running {
                 self.latest.set_previous(&mut input, state.fleet(), &self.hub.bodies);
@@ -193,59 +194,59 @@ impl Renders {
     }
 
     /// Starts a job and returns its id.
-    async fn begin(&mut self, inputs: Vec<RenderInput>, snapshot: &Snapshot) -> Result<u64, String> {
+    async fn start(&mut self, inputs: Vec<RenderInput>, snapshot: &Snapshot) -> Result<u64, String> {
         let files = inputs.iter().flat_map(|input| input.all_files().map(|file| file.path.clone())).collect();
         let sizes = sizes(&self.mirror, snapshot, &files).await?;
         let digests: Vec<Digest> = inputs.iter().map(|input| input.digest).collect();
-        let parts: Vec<(Batch, Snapshot)> =
+        let batches_to_run: Vec<(Batch, Snapshot)> =
             batches(inputs, &sizes, limits::BUNDLE_BYTES_MAX as u64, limits::RENDER_BATCH_BYTES_MAX as u64)
                 .into_iter()
                 .map(|batch| {
-                    let files = part_of(snapshot, &batch.paths);
+                    let files = subset(snapshot, &batch.paths);
                     (batch, files)
                 })
                 .collect();
-        let (hub, mirror, shares) = (Arc::clone(&self.hub), self.mirror.clone(), self.shares.clone());
-        Ok(self.under_way.begin(digests.into_iter(), |teller| {
-            tokio::spawn(work(hub, mirror, parts, shares, teller));
+        let (hub, mirror, quotas) = (Arc::clone(&self.hub), self.mirror.clone(), self.quotas.clone());
+        Ok(self.jobs.start(digests.into_iter(), |reporter| {
+            tokio::spawn(job(hub, mirror, batches_to_run, quotas, reporter));
         }))
     }
 
     /// Resolves when all running renderings have finished, or some time after the first result. Cancel-safe.
-    pub(super) async fn came(&mut self) {
-        while self.trouble.is_none() && (self.since.is_none() || self.under_way.is_any()) {
+    pub(super) async fn wait_for_results(&mut self) {
+        while self.error.is_none() && (self.since.is_none() || self.jobs.has_unfinished()) {
             let due = self.since.map(|since| since + HANDOVER);
             tokio::select! {
-                came = self.under_way.next() => self.take(came),
+                event = self.jobs.next() => self.take(event),
                 () = crate::sources::reached(due) => return,
             }
         }
     }
 
-    fn take(&mut self, came: Came<Became>) {
+    fn take(&mut self, event: JobEvent<RenderOutcome>) {
         let now = Instant::now();
-        let (input, became) = match came {
-            Came::Over(finished) => *finished,
-            Came::Skipped => return self.trouble = Some("a cancelled rendering is needed again".into()),
-            Came::Lost => return self.trouble = Some(crate::sources::panicked("rendering")),
+        let (input, outcome) = match event {
+            JobEvent::Finished(finished) => *finished,
+            JobEvent::Skipped => return self.error = Some("a cancelled rendering is needed again".into()),
+            JobEvent::Lost => return self.error = Some(crate::sources::panicked("rendering")),
         };
         self.since.get_or_insert(now);
         let digest = input.digest;
-        match became {
-            Became::Rendered(rendering, notes) => {
-                self.waiting.settled(&digest);
+        match outcome {
+            RenderOutcome::Rendered(rendering, notes) => {
+                self.retries.settled(&digest);
                 if !notes.is_empty() {
-                    self.noted.get_or_insert_default().insert(digest, notes);
+                    self.noted_by_input.get_or_insert_default().insert(digest, notes);
                 }
-                self.latest.note(&input, rendering.variant);
+                self.latest.record(&input, rendering.variant);
                 self.fresh.done.insert(digest, rendering);
                 return;
             }
-            Became::Defective(defects) => {
-                self.waiting.settled(&digest);
+            RenderOutcome::Defective(defects) => {
+                self.retries.settled(&digest);
                 self.failed.insert(digest, defects);
             }
-            Became::Passing(defects) => self.waiting.failed(input, defects, now),
+            RenderOutcome::Transient(defects) => self.retries.failed(input, defects, now),
         }
         self.fresh.failed.insert(digest);
     }
@@ -253,35 +254,46 @@ impl Renders {
     pub(super) fn defects(&self, inputs: &[(Digest, String)]) -> Vec<Defect> {
         let of = |(input, bundle): &(Digest, String)| {
             let failed = self.failed.get(input).map_or(&[][..], |defects| defects);
-            let found = failed.iter().chain(self.waiting.defects(input));
+            let found = failed.iter().chain(self.retries.defects(input));
             found.map(|defect| defect.clone().holding(bundle)).collect::<Vec<_>>()
         };
         inputs.iter().flat_map(of).collect()
     }
 
     /// Whether the input is being rendered for the first time, as opposed to retried.
-    pub(super) fn is_under_way(&self, input: &Digest) -> bool {
-        self.under_way.has(input) && !self.waiting.has(input)
+    pub(super) fn is_in_flight(&self, input: &Digest) -> bool {
+        self.jobs.has(input) && !self.retries.has(input)
     }
 
-    pub(super) fn notes(&self, inputs: &[(Digest, String)]) -> Vec<Noted> {
-        let noted = |(rendering, bundle): &(Digest, String)| {
-            let notes = self.noted.as_ref().and_then(|noted| noted.get(rendering)).into_iter().flatten();
-            let note = |note: &Defect| Noted { note: note.clone().holding(bundle), rendering: *rendering };
+    pub(super) fn notes(&self, inputs: &[(Digest, String)]) -> Vec<RenderNote> {
+        let noted_by_input = |(rendering, bundle): &(Digest, String)| {
+            let notes = self
+                .noted_by_input
+                .as_ref()
+                .and_then(|noted_by_input| noted_by_input.get(rendering))
+                .into_iter()
+                .flatten();
+            let note = |note: &Defect| RenderNote { note: note.clone().holding(bundle), rendering: *rendering };
             notes.map(note).collect::<Vec<_>>()
         };
-        inputs.iter().flat_map(noted).collect()
+        inputs.iter().flat_map(noted_by_input).collect()
     }
 }
 
 /// Renders the batches in order, each as soon as its files fit in memory.
-async fn work(hub: Arc<Hub>, mirror: PathBuf, parts: Vec<(Batch, Snapshot)>, shares: Shares, teller: Teller<Became>) {
-    let (round, teller) = (Arc::new(Round::default()), Arc::new(teller));
-    for (Batch { inputs, paths, bytes, .. }, mut files) in parts {
-        let own = Arc::clone(&shares.parts).acquire_owned().await.ok();
+async fn job(
+    hub: Arc<Hub>,
+    mirror: PathBuf,
+    batches_to_run: Vec<(Batch, Snapshot)>,
+    quotas: SourceQuotas,
+    reporter: Reporter<RenderOutcome>,
+) {
+    let (job, reporter) = (Arc::new(JobState::default()), Arc::new(reporter));
+    for (Batch { inputs, paths, bytes, .. }, mut files) in batches_to_run {
+        let own = Arc::clone(&quotas.batches_to_run).acquire_owned().await.ok();
         let (inputs, unwanted): (Vec<_>, Vec<_>) =
-            inputs.into_iter().partition(|input| teller.wanted.has(&input.digest));
-        unwanted.iter().for_each(|input| teller.skip(input.digest));
+            inputs.into_iter().partition(|input| reporter.wanted.has(&input.digest));
+        unwanted.iter().for_each(|input| reporter.skip(input.digest));
         if inputs.is_empty() {
             continue;
         }
@@ -291,26 +303,33 @@ async fn work(hub: Arc<Hub>, mirror: PathBuf, parts: Vec<(Batch, Snapshot)>, sha
         if let Err(error) = hub_git::fill(&mirror, &mut files, &paths).await {
             let reason = error.to_string();
             for input in inputs {
-                let became = broke(&input, reason.clone());
-                teller.tell(input, became);
+                let outcome = internal_failure(&input, reason.clone());
+                reporter.report(input, outcome);
             }
             continue;
         }
-        let (round, turns, fetches) = (Arc::clone(&round), Arc::clone(&shares.turns), Arc::clone(&shares.fetches));
-        let means = Means::of(Arc::clone(&hub), files, teller.wanted.clone());
-        let part = Arc::new(Part { round, means, turns, fetches, teller: Arc::clone(&teller), _room: [own, memory] });
+        let (job, scheduler, fetches) = (Arc::clone(&job), Arc::clone(&quotas.scheduler), Arc::clone(&quotas.fetches));
+        let steps = RenderSteps::of(Arc::clone(&hub), files, reporter.wanted.clone());
+        let run = Arc::new(BatchRun {
+            job,
+            steps,
+            scheduler,
+            fetches,
+            reporter: Arc::clone(&reporter),
+            _memory: [own, memory],
+        });
         let mut bundles: BTreeMap<String, Vec<RenderInput>> = BTreeMap::new();
         for input in inputs {
             bundles.entry(input.bundle.clone()).or_default().push(input);
         }
         for inputs in bundles.into_values() {
-            tokio::spawn(bundle(Arc::clone(&part), inputs));
+            tokio::spawn(bundle(Arc::clone(&run), inputs));
         }
     }
 }
 
 /// The subset of `snapshot` at `paths`.
-fn part_of(snapshot: &Snapshot, paths: &BTreeSet<String>) -> Snapshot {
+fn subset(snapshot: &Snapshot, paths: &BTreeSet<String>) -> Snapshot {
     let files = paths.iter().filter_map(|path| Some((path.clone(), snapshot.files.get(path)?.clone())));
     Snapshot { commit: snapshot.commit.clone(), files: files.collect(), ..Snapshot::default() }
 }
@@ -326,7 +345,7 @@ pub(super) async fn sizes(
 }
 
 /// An earlier rendering of this input, if its bodies are on this replica.
-fn known(fleet: &Fleet, bodies: &Bodies, input: &RenderInput, before: Option<Rendering>) -> Option<Rendering> {
+fn cached(fleet: &Fleet, bodies: &BodyCache, input: &RenderInput, before: Option<Rendering>) -> Option<Rendering> {
     let variant = *fleet.renderings.get(&input.digest)?;
     if let Some(before) = before.filter(|before| before.variant == variant) {
         return Some(before);
@@ -335,17 +354,17 @@ fn known(fleet: &Fleet, bodies: &Bodies, input: &RenderInput, before: Option<Ren
 }
 
 /// The stored notes of the source's current commit, by input digest.
-fn noted_before(fleet: &Fleet, source: &str, bodies: &Bodies) -> BTreeMap<Digest, Vec<Defect>> {
+fn stored_notes(fleet: &Fleet, source: &str, bodies: &BodyCache) -> BTreeMap<Digest, Vec<Defect>> {
     let head = fleet.sources.get(source).and_then(|source| source.head.as_ref());
     let stored = head.and_then(|head| serde_json::from_slice::<Defects>(&bodies.get(&head.defects)?).ok());
-    let mut noted: BTreeMap<Digest, Vec<Defect>> = BTreeMap::new();
-    for Noted { note, rendering } in stored.unwrap_or_default().notes {
-        let notes = noted.entry(rendering).or_default();
+    let mut noted_by_input: BTreeMap<Digest, Vec<Defect>> = BTreeMap::new();
+    for RenderNote { note, rendering } in stored.unwrap_or_default().notes {
+        let notes = noted_by_input.entry(rendering).or_default();
         // A shared rendering's notes are stored once per bundle.
         let note = Defect { bundle: None, ..note };
         if !notes.contains(&note) {
             notes.push(note);
         }
     }
-    noted
+    noted_by_input
 }

@@ -12,12 +12,12 @@ use proto_model::{Digest, limits};
 
 /// Pending retries, by input digest.
 #[derive(Debug, Default)]
-pub(super) struct Waiting {
-    all: BTreeMap<Digest, Wait>,
+pub(super) struct RetryQueue {
+    all: BTreeMap<Digest, Retry>,
 }
 
 #[derive(Debug)]
-struct Wait {
+struct Retry {
     input: RenderInput,
     /// Empty if the input was skipped because another input of its bundle failed.
     defects: Vec<Defect>,
@@ -25,7 +25,7 @@ struct Wait {
     due: Instant,
 }
 
-impl Waiting {
+impl RetryQueue {
     pub(super) fn retain(&mut self, current: &BTreeSet<Digest>) {
         self.all.retain(|input, _| current.contains(input));
     }
@@ -37,8 +37,8 @@ impl Waiting {
 
     pub(super) fn failed(&mut self, input: RenderInput, defects: Vec<Defect>, now: Instant) {
         let tries = self.all.get(&input.digest).map_or(0, |retry| retry.tries);
-        let due = now + pause(tries);
-        self.all.insert(input.digest, Wait { input, defects, tries: tries.saturating_add(1), due });
+        let due = now + backoff(tries);
+        self.all.insert(input.digest, Retry { input, defects, tries: tries.saturating_add(1), due });
     }
 
     pub(super) fn has(&self, input: &Digest) -> bool {
@@ -46,7 +46,7 @@ impl Waiting {
     }
 
     /// Whether the input's backoff has not elapsed yet.
-    pub(super) fn is_early(&self, input: &Digest, now: Instant) -> bool {
+    pub(super) fn is_backing_off(&self, input: &Digest, now: Instant) -> bool {
         self.all.get(input).is_some_and(|retry| retry.due > now)
     }
 
@@ -57,9 +57,9 @@ impl Waiting {
     }
 
     /// Backs off inputs that are due but not running, so that a failure to start them does not cause a busy loop.
-    pub(super) fn put_off(&mut self, now: Instant, is_running: impl Fn(&Digest) -> bool) {
+    pub(super) fn postpone(&mut self, now: Instant, is_running: impl Fn(&Digest) -> bool) {
         for retry in self.all.values_mut().filter(|retry| retry.due <= now && !is_running(&retry.input.digest)) {
-            (retry.due, retry.tries) = (now + pause(retry.tries), retry.tries.saturating_add(1));
+            (retry.due, retry.tries) = (now + backoff(retry.tries), retry.tries.saturating_add(1));
         }
     }
 
@@ -73,7 +73,7 @@ impl Waiting {
     }
 }
 
-fn pause(tries: u32) -> Duration {
+fn backoff(tries: u32) -> Duration {
     let secs = limits::RENDER_RETRY_SECS_MIN.saturating_mul(1u64.checked_shl(tries).unwrap_or(u64::MAX));
     Duration::from_secs(secs.min(limits::RENDER_RETRY_SECS_MAX))
 }
@@ -90,60 +90,60 @@ mod tests {
         Defect { file: "f".into(), line: 0, message: message.into(), bundle: None, note: false }
     }
 
-    const fn nobody(_: &Digest) -> bool {
+    const fn none_running(_: &Digest) -> bool {
         false
     }
 
     #[test]
     fn backs_off_exponentially_and_keeps_latest_error() {
-        let (mut retries, start) = (Waiting::default(), Instant::now());
+        let (mut retries, start) = (RetryQueue::default(), Instant::now());
         let a = input("a");
         let secs = |secs: u64| start + Duration::from_secs(secs);
-        assert_eq!(retries.next(nobody), None);
+        assert_eq!(retries.next(none_running), None);
         retries.failed(a.clone(), vec![defect("no room")], start);
-        assert!(retries.is_early(&a.digest, start) && retries.due(start, nobody).is_empty());
+        assert!(retries.is_backing_off(&a.digest, start) && retries.due(start, none_running).is_empty());
         let first = limits::RENDER_RETRY_SECS_MIN;
-        assert_eq!(retries.next(nobody), Some(secs(first)));
-        assert_eq!(retries.due(secs(first), nobody), std::slice::from_ref(&a));
-        assert!(!retries.is_early(&a.digest, secs(first)));
+        assert_eq!(retries.next(none_running), Some(secs(first)));
+        assert_eq!(retries.due(secs(first), none_running), std::slice::from_ref(&a));
+        assert!(!retries.is_backing_off(&a.digest, secs(first)));
         retries.failed(a.clone(), vec![defect("no time")], secs(first));
-        assert_eq!(retries.next(nobody), Some(secs(first + 2 * first)));
+        assert_eq!(retries.next(none_running), Some(secs(first + 2 * first)));
         assert_eq!(retries.defects(&a.digest), [defect("no time")]);
         for _ in 0..100 {
             retries.failed(a.clone(), Vec::new(), start);
         }
-        assert_eq!(retries.next(nobody), Some(secs(limits::RENDER_RETRY_SECS_MAX)));
+        assert_eq!(retries.next(none_running), Some(secs(limits::RENDER_RETRY_SECS_MAX)));
         retries.settled(&a.digest);
-        assert_eq!((retries.next(nobody), retries.defects(&a.digest)), (None, &[][..]));
+        assert_eq!((retries.next(none_running), retries.defects(&a.digest)), (None, &[][..]));
     }
 
     #[test]
     fn postpones_retry_that_could_not_start() {
-        let (mut retries, start) = (Waiting::default(), Instant::now());
+        let (mut retries, start) = (RetryQueue::default(), Instant::now());
         retries.failed(input("a"), vec![defect("no room")], start);
-        let due = retries.next(nobody).unwrap_or(start);
-        retries.put_off(due, nobody);
-        assert_eq!(retries.next(nobody), Some(due + Duration::from_secs(2 * limits::RENDER_RETRY_SECS_MIN)));
+        let due = retries.next(none_running).unwrap_or(start);
+        retries.postpone(due, none_running);
+        assert_eq!(retries.next(none_running), Some(due + Duration::from_secs(2 * limits::RENDER_RETRY_SECS_MIN)));
         assert_eq!(retries.defects(&input("a").digest).len(), 1);
     }
 
     #[test]
     fn running_retry_is_not_due() {
-        let (mut retries, start) = (Waiting::default(), Instant::now());
+        let (mut retries, start) = (RetryQueue::default(), Instant::now());
         retries.failed(input("a"), Vec::new(), start);
         let running = |one: &Digest| *one == input("a").digest;
         let later = start + Duration::from_secs(limits::RENDER_RETRY_SECS_MIN);
-        retries.put_off(later, running);
+        retries.postpone(later, running);
         assert_eq!((retries.next(running), retries.due(later, running)), (None, Vec::new()));
-        assert_eq!((retries.next(nobody), retries.due(later, nobody)), (Some(later), vec![input("a")]));
+        assert_eq!((retries.next(none_running), retries.due(later, none_running)), (Some(later), vec![input("a")]));
     }
 
     #[test]
     fn drops_inputs_that_are_no_longer_needed() {
-        let (mut retries, now) = (Waiting::default(), Instant::now());
+        let (mut retries, now) = (RetryQueue::default(), Instant::now());
         retries.failed(input("a"), Vec::new(), now);
         retries.failed(input("b"), Vec::new(), now);
         retries.retain(&[input("b").digest].into());
-        assert!(!retries.is_early(&input("a").digest, now) && retries.is_early(&input("b").digest, now));
+        assert!(!retries.is_backing_off(&input("a").digest, now) && retries.is_backing_off(&input("b").digest, now));
     }
 }

@@ -14,86 +14,86 @@ use tokio::task::{JoinError, JoinHandle};
 use tokio::time::sleep;
 
 /// The render slots of one source.
-pub(super) struct Turns {
-    quick: Arc<Semaphore>,
+pub(super) struct Scheduler {
+    regular: Arc<Semaphore>,
     slow: Arc<Semaphore>,
     /// The number of slow renderings per bundle. Such a bundle starts no more, because they would be slow too.
-    late: Arc<watch::Sender<BTreeMap<String, usize>>>,
-    patience: Duration,
+    slow_bundles: Arc<watch::Sender<BTreeMap<String, usize>>>,
+    slow_after: Duration,
 }
 
-pub(super) struct Turn {
+pub(super) struct Slot {
     /// Never `None`: the semaphore is not closed.
-    quick: Option<OwnedSemaphorePermit>,
+    regular: Option<OwnedSemaphorePermit>,
     slow: Arc<Semaphore>,
-    late: Arc<watch::Sender<BTreeMap<String, usize>>>,
+    slow_bundles: Arc<watch::Sender<BTreeMap<String, usize>>>,
     bundle: String,
-    patience: Duration,
+    slow_after: Duration,
 }
 
 /// Counts one slow rendering of a bundle until dropped.
-struct Late<'a>(&'a watch::Sender<BTreeMap<String, usize>>, &'a str);
+struct SlowGuard<'a>(&'a watch::Sender<BTreeMap<String, usize>>, &'a str);
 
-impl<'a> Late<'a> {
-    fn new(late: &'a watch::Sender<BTreeMap<String, usize>>, bundle: &'a str) -> Self {
-        late.send_modify(|late| *late.entry(bundle.to_owned()).or_default() += 1);
-        Self(late, bundle)
+impl<'a> SlowGuard<'a> {
+    fn new(slow_bundles: &'a watch::Sender<BTreeMap<String, usize>>, bundle: &'a str) -> Self {
+        slow_bundles.send_modify(|slow_bundles| *slow_bundles.entry(bundle.to_owned()).or_default() += 1);
+        Self(slow_bundles, bundle)
     }
 }
 
-impl Drop for Late<'_> {
+impl Drop for SlowGuard<'_> {
     fn drop(&mut self) {
-        self.0.send_modify(|late| {
-            if let Some(count) = late.get_mut(self.1) {
+        self.0.send_modify(|slow_bundles| {
+            if let Some(count) = slow_bundles.get_mut(self.1) {
                 *count -= 1;
             }
-            late.retain(|_, count| *count > 0);
+            slow_bundles.retain(|_, count| *count > 0);
         });
     }
 }
 
-impl Default for Turns {
+impl Default for Scheduler {
     fn default() -> Self {
         let cores = thread::available_parallelism().map_or(1, usize::from);
-        let patience = Duration::from_secs(limits::RENDERING_SLOW_SECS);
-        Self::new(cores.min(limits::RENDERINGS_AT_ONCE_MAX), limits::RENDERINGS_SLOW_MAX, patience)
+        let slow_after = Duration::from_secs(limits::RENDERING_SLOW_SECS);
+        Self::new(cores.min(limits::RENDERINGS_AT_ONCE_MAX), limits::RENDERINGS_SLOW_MAX, slow_after)
     }
 }
 
-impl Turns {
-    fn new(quick: usize, slow: usize, patience: Duration) -> Self {
-        let (quick, slow) = (Arc::new(Semaphore::new(quick)), Arc::new(Semaphore::new(slow)));
-        Self { quick, slow, late: Arc::default(), patience }
+impl Scheduler {
+    fn new(regular: usize, slow: usize, slow_after: Duration) -> Self {
+        let (regular, slow) = (Arc::new(Semaphore::new(regular)), Arc::new(Semaphore::new(slow)));
+        Self { regular, slow, slow_bundles: Arc::default(), slow_after }
     }
 
     /// Waits until the bundle has no slow rendering, and then for a slot, in FIFO order.
-    pub(super) async fn begin(&self, bundle: &str) -> Turn {
-        let mut late = self.late.subscribe();
+    pub(super) async fn start(&self, bundle: &str) -> Slot {
+        let mut slow_bundles = self.slow_bundles.subscribe();
         loop {
             // The channel stays open as long as `self` exists.
-            drop(late.wait_for(|late| !late.contains_key(bundle)).await);
-            let quick = Arc::clone(&self.quick).acquire_owned().await.ok();
-            if !late.borrow_and_update().contains_key(bundle) {
-                let (slow, late) = (Arc::clone(&self.slow), Arc::clone(&self.late));
-                return Turn { quick, slow, late, bundle: bundle.to_owned(), patience: self.patience };
+            drop(slow_bundles.wait_for(|slow_bundles| !slow_bundles.contains_key(bundle)).await);
+            let regular = Arc::clone(&self.regular).acquire_owned().await.ok();
+            if !slow_bundles.borrow_and_update().contains_key(bundle) {
+                let (slow, slow_bundles) = (Arc::clone(&self.slow), Arc::clone(&self.slow_bundles));
+                return Slot { regular, slow, slow_bundles, bundle: bundle.to_owned(), slow_after: self.slow_after };
             }
         }
     }
 }
 
-impl Turn {
+impl Slot {
     /// Waits for `work`. If it is slow, frees the slot as soon as the slow pool has capacity.
-    pub(super) async fn over<T>(self, mut work: JoinHandle<T>) -> Result<T, JoinError> {
-        let Self { quick, slow, late, bundle, patience } = self;
+    pub(super) async fn run<T>(self, mut work: JoinHandle<T>) -> Result<T, JoinError> {
+        let Self { regular, slow, slow_bundles, bundle, slow_after } = self;
         tokio::select! {
             done = &mut work => return done,
-            () = sleep(patience) => {}
+            () = sleep(slow_after) => {}
         }
-        let _late = Late::new(&late, &bundle);
+        let _guard = SlowGuard::new(&slow_bundles, &bundle);
         tokio::select! {
             done = &mut work => done,
             _place = slow.acquire_owned() => {
-                drop(quick);
+                drop(regular);
                 work.await
             }
         }
@@ -110,44 +110,44 @@ mod tests {
     use super::*;
 
     /// Starts work that never finishes.
-    async fn stuck(turns: &Turns, bundle: &str) -> JoinHandle<Result<(), JoinError>> {
-        let turn = turns.begin(bundle).await;
-        tokio::spawn(turn.over(tokio::spawn(pending())))
+    async fn blocked(scheduler: &Scheduler, bundle: &str) -> JoinHandle<Result<(), JoinError>> {
+        let slot = scheduler.start(bundle).await;
+        tokio::spawn(slot.run(tokio::spawn(pending())))
     }
 
     #[tokio::test]
     async fn slots_are_limited_and_released() {
-        let turns = Turns::new(2, 1, Duration::MAX);
-        let first = stuck(&turns, "a").await;
-        let second = turns.begin("a").await;
-        assert!(turns.begin("b").now_or_never().is_none());
-        assert!(second.over(tokio::spawn(async {})).await.is_ok());
-        let _second = stuck(&turns, "b").await;
-        assert!(turns.begin("b").now_or_never().is_none());
+        let scheduler = Scheduler::new(2, 1, Duration::MAX);
+        let first = blocked(&scheduler, "a").await;
+        let second = scheduler.start("a").await;
+        assert!(scheduler.start("b").now_or_never().is_none());
+        assert!(second.run(tokio::spawn(async {})).await.is_ok());
+        let _second = blocked(&scheduler, "b").await;
+        assert!(scheduler.start("b").now_or_never().is_none());
         first.abort();
-        turns.begin("b").await;
+        scheduler.start("b").await;
     }
 
     #[tokio::test]
     async fn slow_work_frees_its_slot_while_slow_pool_has_capacity() {
-        let turns = Turns::new(2, 1, Duration::ZERO);
-        let all = [stuck(&turns, "a").await, stuck(&turns, "b").await, stuck(&turns, "c").await];
+        let scheduler = Scheduler::new(2, 1, Duration::ZERO);
+        let all = [blocked(&scheduler, "a").await, blocked(&scheduler, "b").await, blocked(&scheduler, "c").await];
         // One moved to the slow pool, which is now full; the other two keep their slots.
-        assert!(turns.begin("d").now_or_never().is_none());
+        assert!(scheduler.start("d").now_or_never().is_none());
         all.iter().for_each(JoinHandle::abort);
-        turns.begin("d").await;
+        scheduler.start("d").await;
     }
 
     #[tokio::test]
     async fn bundle_with_slow_work_starts_nothing_new() {
-        let turns = Turns::new(2, 4, Duration::ZERO);
-        let first = stuck(&turns, "a").await;
-        let is_slow = |late: &BTreeMap<String, usize>| late.contains_key("a");
-        turns.late.subscribe().wait_for(is_slow).await.unwrap();
-        assert!(turns.begin("a").now_or_never().is_none());
-        turns.begin("b").await;
+        let scheduler = Scheduler::new(2, 4, Duration::ZERO);
+        let first = blocked(&scheduler, "a").await;
+        let is_slow = |slow_bundles: &BTreeMap<String, usize>| slow_bundles.contains_key("a");
+        scheduler.slow_bundles.subscribe().wait_for(is_slow).await.unwrap();
+        assert!(scheduler.start("a").now_or_never().is_none());
+        scheduler.start("b").await;
         first.abort();
-        turns.begin("a").await;
-        assert!(turns.late.borrow().is_empty());
+        scheduler.start("a").await;
+        assert!(scheduler.slow_bundles.borrow().is_empty());
     }
 }

@@ -17,25 +17,25 @@ use proto_model::{Digest, Object};
 use tokio::sync::{OnceCell, OwnedSemaphorePermit};
 use tokio::task::spawn_blocking;
 
-use super::jobs::{Teller, Wanted};
-use super::scheduler::Turns;
+use super::jobs::{Reporter, Wanted};
+use super::scheduler::Scheduler;
 use crate::app::Hub;
-use crate::fetch_limiter::Room;
+use crate::fetch_limiter::FetchLimiter;
 use crate::storage::body_cache::Bodies;
 
-pub(super) enum Became {
+pub(super) enum RenderOutcome {
     /// Success, with notes.
     Rendered(Rendering, Vec<Defect>),
     /// A permanent error in the input.
     Defective(Vec<Defect>),
     /// An error that may go away on retry. The list is empty if the rendering was not started.
-    Passing(Vec<Defect>),
+    Transient(Vec<Defect>),
 }
 
-impl From<Unrendered> for Became {
+impl From<Unrendered> for RenderOutcome {
     fn from(unrendered: Unrendered) -> Self {
         let Unrendered { defects, passes } = unrendered;
-        if passes { Self::Passing(defects) } else { Self::Defective(defects) }
+        if passes { Self::Transient(defects) } else { Self::Defective(defects) }
     }
 }
 
@@ -46,26 +46,26 @@ type Fetch = (Origin, Option<String>, Digest);
 
 /// State shared by all batches of one job.
 #[derive(Default)]
-pub(super) struct Round {
+pub(super) struct JobState {
     /// Bundles in which an input ran out of time or memory, or lacked its chart. Their other inputs would fail too.
-    stuck: Mutex<BTreeSet<String>>,
+    blocked: Mutex<BTreeSet<String>>,
     /// Each remote chart is fetched once per job, even if that fails.
     charts: Mutex<BTreeMap<Vec<Fetch>, Arc<OnceCell<Fetched>>>>,
 }
 
-type Act<T> = Box<dyn Fn(&RenderInput) -> T + Send + Sync>;
+type Step<T> = Box<dyn Fn(&RenderInput) -> T + Send + Sync>;
 
 /// The blocking steps of a rendering; tests replace them.
-pub(super) struct Means {
+pub(super) struct RenderSteps {
     /// Whether the input's charts are already cached.
-    pub(super) is_here: Act<bool>,
+    pub(super) is_cached: Step<bool>,
     /// Downloads its charts.
-    pub(super) fetch: Act<Fetched>,
+    pub(super) fetch: Step<Fetched>,
     /// Returns `None` if the rendering was cancelled.
-    pub(super) render: Act<Option<Became>>,
+    pub(super) render: Step<Option<RenderOutcome>>,
 }
 
-impl Means {
+impl RenderSteps {
     pub(super) fn of(hub: Arc<Hub>, files: Snapshot, wanted: Wanted) -> Self {
         let (fetcher, checker) = (Arc::clone(&hub), Arc::clone(&hub));
         let render = move |input: &RenderInput| {
@@ -83,22 +83,28 @@ impl Means {
                     hub_render::instantiate(input, &template, &previous, || Ok(run()?.generated))
                 }
                 Some(None) => {
-                    return Some(broke(input, "this replica is still fetching the cluster's generated values".into()));
+                    return Some(internal_failure(
+                        input,
+                        "this replica is still fetching the cluster's generated values".into(),
+                    ));
                 }
             };
-            let became = match rendered {
+            let outcome = match rendered {
                 Ok(mut rendered) => {
                     let notes = std::mem::take(&mut rendered.notes);
                     let stored = store(rendered, &hub.bodies);
-                    stored.map_or_else(|reason| broke(input, reason), |rendering| Became::Rendered(rendering, notes))
+                    stored.map_or_else(
+                        |reason| internal_failure(input, reason),
+                        |rendering| RenderOutcome::Rendered(rendering, notes),
+                    )
                 }
                 Err(unrendered) => unrendered.into(),
             };
             // A transient failure may be the result of the cancellation itself.
-            (is_wanted() || !matches!(became, Became::Passing(_))).then_some(became)
+            (is_wanted() || !matches!(outcome, RenderOutcome::Transient(_))).then_some(outcome)
         };
         Self {
-            is_here: Box::new(move |input| checker.renderer.is_here(input)),
+            is_cached: Box::new(move |input| checker.renderer.is_here(input)),
             fetch: Box::new(move |input| fetcher.renderer.fetch(input)),
             render: Box::new(render),
         }
@@ -106,69 +112,69 @@ impl Means {
 }
 
 /// A batch whose files are in memory.
-pub(super) struct Part {
-    pub(super) round: Arc<Round>,
-    pub(super) means: Means,
-    pub(super) turns: Arc<Turns>,
+pub(super) struct BatchRun {
+    pub(super) job: Arc<JobState>,
+    pub(super) steps: RenderSteps,
+    pub(super) scheduler: Arc<Scheduler>,
     /// Limits chart downloads.
-    pub(super) fetches: Arc<Room>,
-    pub(super) teller: Arc<Teller<Became>>,
+    pub(super) fetches: Arc<FetchLimiter>,
+    pub(super) reporter: Arc<Reporter<RenderOutcome>>,
     /// The source's and the hub's memory permits for the files.
-    pub(super) _room: [Option<OwnedSemaphorePermit>; 2],
+    pub(super) _memory: [Option<OwnedSemaphorePermit>; 2],
 }
 
 /// Renders a bundle's first input, and then the others concurrently.
-pub(super) async fn bundle(part: Arc<Part>, inputs: Vec<RenderInput>) {
+pub(super) async fn bundle(batch: Arc<BatchRun>, inputs: Vec<RenderInput>) {
     let mut inputs = inputs.into_iter();
     if let Some(first) = inputs.next() {
-        one(&part, first).await;
+        render_one(&batch, first).await;
     }
-    join_all(inputs.map(|input| one(&part, input))).await;
+    join_all(inputs.map(|input| render_one(&batch, input))).await;
 }
 
-async fn one(part: &Arc<Part>, input: RenderInput) {
-    match part.fetched(&input).await {
-        None => return part.teller.skip(input.digest),
-        Some(Err(message)) => return part.tell(input, Became::Passing(vec![at(LOCK_FILE, message)])),
+async fn render_one(batch: &Arc<BatchRun>, input: RenderInput) {
+    match batch.fetched(&input).await {
+        None => return batch.reporter.skip(input.digest),
+        Some(Err(message)) => return batch.report(input, RenderOutcome::Transient(vec![at_file(LOCK_FILE, message)])),
         Some(Ok(())) => {}
     }
-    let slot = part.turns.begin(&input.bundle).await;
-    if !part.is_wanted(&input) {
-        return part.teller.skip(input.digest);
+    let slot = batch.scheduler.start(&input.bundle).await;
+    if !batch.is_wanted(&input) {
+        return batch.reporter.skip(input.digest);
     }
-    if lock(&part.round.stuck).contains(&input.bundle) {
-        return part.tell(input, Became::Passing(Vec::new()));
+    if lock(&batch.job.blocked).contains(&input.bundle) {
+        return batch.report(input, RenderOutcome::Transient(Vec::new()));
     }
-    let (means, rendered) = (Arc::clone(part), input.clone());
-    match slot.over(spawn_blocking(move || (means.means.render)(&rendered))).await {
-        Ok(Some(became)) => part.tell(input, became),
-        Ok(None) => part.teller.skip(input.digest),
+    let (steps, rendered) = (Arc::clone(batch), input.clone());
+    match slot.run(spawn_blocking(move || (steps.steps.render)(&rendered))).await {
+        Ok(Some(outcome)) => batch.report(input, outcome),
+        Ok(None) => batch.reporter.skip(input.digest),
         Err(_) => {
-            let became = broke(&input, crate::sources::panicked("rendering"));
-            part.tell(input, became);
+            let outcome = internal_failure(&input, crate::sources::panicked("rendering"));
+            batch.report(input, outcome);
         }
     }
 }
 
 /// A failure caused by this hub instead of the input.
-pub(super) fn broke(input: &RenderInput, reason: String) -> Became {
-    Became::Passing(vec![at(&input.path, reason)])
+pub(super) fn internal_failure(input: &RenderInput, reason: String) -> RenderOutcome {
+    RenderOutcome::Transient(vec![at_file(&input.path, reason)])
 }
 
-fn at(file: &str, message: String) -> Defect {
+fn at_file(file: &str, message: String) -> Defect {
     Defect { file: file.to_owned(), line: 0, message, bundle: None, note: false }.shown()
 }
 
-impl Part {
+impl BatchRun {
     fn is_wanted(&self, input: &RenderInput) -> bool {
-        self.teller.wanted.has(&input.digest)
+        self.reporter.wanted.has(&input.digest)
     }
 
-    fn tell(&self, input: RenderInput, became: Became) {
-        if matches!(became, Became::Passing(_)) {
-            lock(&self.round.stuck).insert(input.bundle.clone());
+    fn report(&self, input: RenderInput, outcome: RenderOutcome) {
+        if matches!(outcome, RenderOutcome::Transient(_)) {
+            lock(&self.job.blocked).insert(input.bundle.clone());
         }
-        self.teller.tell(input, became);
+        self.reporter.report(input, outcome);
     }
 
     /// Downloads an input's charts if needed; `None` if it was cancelled. Other inputs that need the same charts wait
@@ -176,21 +182,21 @@ impl Part {
     async fn fetched(self: &Arc<Self>, input: &RenderInput) -> Option<Fetched> {
         let archives = input.archives();
         let Some((origin, ..)) = archives.first() else { return Some(Ok(())) };
-        let (run, one) = (Arc::clone(self), input.clone());
+        let (run, render_one) = (Arc::clone(self), input.clone());
         // If the check panics, download.
-        if spawn_blocking(move || (run.means.is_here)(&one)).await.unwrap_or(false) {
+        if spawn_blocking(move || (run.steps.is_cached)(&render_one)).await.unwrap_or(false) {
             return Some(Ok(()));
         }
         let chart =
             archives.iter().map(|&(origin, name, digest)| (origin.clone(), name.map(str::to_owned), digest)).collect();
-        let slot = Arc::clone(lock(&self.round.charts).entry(chart).or_default());
+        let slot = Arc::clone(lock(&self.job.charts).entry(chart).or_default());
         let fetch = || async {
-            let _permit = self.fetches.enter(&origin.host()).await;
+            let _permit = self.fetches.acquire(&origin.host()).await;
             if !self.is_wanted(input) {
                 return Err(());
             }
-            let (part, input) = (Arc::clone(self), input.clone());
-            let fetching = spawn_blocking(move || (part.means.fetch)(&input));
+            let (batch, input) = (Arc::clone(self), input.clone());
+            let fetching = spawn_blocking(move || (batch.steps.fetch)(&input));
             Ok(fetching.await.unwrap_or_else(|_| Err(crate::sources::panicked("fetching a chart"))))
         };
         slot.get_or_try_init(fetch).await.ok().cloned()
@@ -201,7 +207,7 @@ fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
     of.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn store(rendered: Rendered, bodies: &Bodies) -> Result<Rendering, String> {
+fn store(rendered: Rendered, bodies: &BodyCache) -> Result<Rendering, String> {
     let list = rendered.variant.encode();
     let variant = Digest::of(&list);
     let mut put: Vec<(Digest, Kind, &[u8])> = rendered
@@ -225,7 +231,7 @@ mod tests {
 
     use hub_core::desired::{Chart, Helm, How};
 
-    use super::super::jobs::{Came, UnderWay};
+    use super::super::jobs::{JobEvent, Jobs};
     use super::*;
 
     fn input(bundle: &str, combination: u8, chart: Option<&str>) -> RenderInput {
@@ -239,30 +245,31 @@ mod tests {
     }
 
     /// The outcome of each input, in order.
-    async fn words(
+    async fn render_all(
         inputs: Vec<RenderInput>,
         fetch: impl Fn(&RenderInput) -> Fetched + Send + Sync + 'static,
-        render: impl Fn(&RenderInput) -> Option<Became> + Send + Sync + 'static,
+        render: impl Fn(&RenderInput) -> Option<RenderOutcome> + Send + Sync + 'static,
     ) -> Vec<&'static str> {
-        let mut under_way = UnderWay::default();
-        under_way.want(inputs.iter().map(|input| input.digest).collect());
-        let mut teller = None;
-        under_way.begin(inputs.iter().map(|input| input.digest), |given| teller = Some(given));
-        let means = Means { is_here: Box::new(|_| false), fetch: Box::new(fetch), render: Box::new(render) };
-        let (round, turns, fetches) = (Arc::default(), Arc::default(), Arc::default());
-        let part = Part { round, means, turns, fetches, teller: Arc::new(teller.unwrap()), _room: [None, None] };
-        let part = Arc::new(part);
+        let mut jobs = Jobs::default();
+        jobs.want(inputs.iter().map(|input| input.digest).collect());
+        let mut reporter = None;
+        jobs.start(inputs.iter().map(|input| input.digest), |given| reporter = Some(given));
+        let steps = RenderSteps { is_cached: Box::new(|_| false), fetch: Box::new(fetch), render: Box::new(render) };
+        let (job, scheduler, fetches) = (Arc::default(), Arc::default(), Arc::default());
+        let batch =
+            BatchRun { job, steps, scheduler, fetches, reporter: Arc::new(reporter.unwrap()), _memory: [None, None] };
+        let batch = Arc::new(batch);
         let mut bundles: BTreeMap<String, Vec<RenderInput>> = BTreeMap::new();
         inputs.iter().for_each(|input| bundles.entry(input.bundle.clone()).or_default().push(input.clone()));
-        join_all(bundles.into_values().map(|inputs| bundle(Arc::clone(&part), inputs))).await;
-        drop(part);
+        join_all(bundles.into_values().map(|inputs| bundle(Arc::clone(&batch), inputs))).await;
+        drop(batch);
         let mut outcomes = BTreeMap::new();
-        while let Some(Came::Over(finished)) = under_way.next_now() {
+        while let Some(JobEvent::Finished(finished)) = jobs.next_now() {
             let label = match finished.1 {
-                Became::Rendered(..) => "rendered",
-                Became::Defective(_) => "defective",
-                Became::Passing(defects) if defects.is_empty() => "not started",
-                Became::Passing(_) => "transient",
+                RenderOutcome::Rendered(..) => "rendered",
+                RenderOutcome::Defective(_) => "defective",
+                RenderOutcome::Transient(defects) if defects.is_empty() => "not started",
+                RenderOutcome::Transient(_) => "transient",
             };
             outcomes.insert(finished.0.digest, label);
         }
@@ -278,14 +285,17 @@ mod tests {
         let render = move |input: &RenderInput| {
             counted.fetch_add(1, Ordering::Relaxed);
             Some(match &*input.bundle {
-                "slow" => Became::Passing(vec![defect()]),
-                "bad" => Became::Defective(vec![defect()]),
-                _ => Became::Rendered(Rendering { variant: Digest::default(), meta: Arc::default() }, Vec::new()),
+                "slow" => RenderOutcome::Transient(vec![defect()]),
+                "bad" => RenderOutcome::Defective(vec![defect()]),
+                _ => {
+                    RenderOutcome::Rendered(Rendering { variant: Digest::default(), meta: Arc::default() }, Vec::new())
+                }
             })
         };
-        let inputs = ["slow", "bad", "good"].iter().flat_map(|name| (0..3).map(|at| input(name, at, None))).collect();
+        let inputs =
+            ["slow", "bad", "good"].iter().flat_map(|name| (0..3).map(|at_file| input(name, at_file, None))).collect();
         let expected = ["transient", "not started", "not started", "defective", "defective", "defective"];
-        assert_eq!(words(inputs, |_| Ok(()), render).await, [&expected[..], &["rendered"; 3]].concat());
+        assert_eq!(render_all(inputs, |_| Ok(()), render).await, [&expected[..], &["rendered"; 3]].concat());
         assert_eq!(started.load(Ordering::Relaxed), 7);
     }
 
@@ -298,9 +308,9 @@ mod tests {
                 fetch_count.fetch_add(1, Ordering::Relaxed);
                 Err("no answer".to_owned())
             };
-            words(inputs, fetch, |_| None)
+            render_all(inputs, fetch, |_| None)
         };
-        let same = (0..20).map(|at| input(&format!("b{at}"), 0, Some("web"))).collect();
+        let same = (0..20).map(|at_file| input(&format!("b{at_file}"), 0, Some("web"))).collect();
         assert_eq!(of(same).await, ["transient"; 20]);
         assert_eq!(fetch_count.load(Ordering::Relaxed), 1);
         of(vec![input("b", 0, Some("web")), input("b", 1, Some("db")), input("c", 0, Some("db"))]).await;

@@ -19,24 +19,24 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::{debug, info, warn};
 
-use super::connections::Way;
-use super::{Replicas, within};
+use super::connections::Traffic;
+use super::{Replicas, with_timeout};
 use crate::app::{Hub, stopping};
 use crate::storage::body_cache::Bodies;
 use crate::storage::gc;
 
 /// Delay before resending bodies to a replica.
-const AGAIN: Duration = Duration::from_millis(limits::REPLICA_RETRY_MILLIS);
+const RETRY_DELAY: Duration = Duration::from_millis(limits::REPLICA_RETRY_MILLIS);
 
 impl Replicas {
     /// Sends newly stored bodies to the other replicas, and returns once a majority of voters has them durably. The
     /// rest receive them in the background or fetch them later. Dropping the future cancels the transfer.
-    pub async fn share(&self, bodies: &Arc<Bodies>) {
-        self.spread(bodies, bodies.take_fresh()).await;
+    pub async fn replicate_new(&self, bodies: &Arc<BodyCache>) {
+        self.replicate(bodies, bodies.take_unreplicated()).await;
     }
 
     /// Like [`Self::replicate_new`], for the given bodies.
-    pub async fn spread(&self, bodies: &Arc<Bodies>, digests: Vec<Digest>) {
+    pub async fn replicate(&self, bodies: &Arc<BodyCache>, digests: Vec<Digest>) {
         let shared: Arc<[Digest]> = digests.into();
         let others = self.others();
         if shared.is_empty() || others.is_empty() {
@@ -50,12 +50,12 @@ impl Replicas {
             let (this, bodies, shared) = (self.clone(), Arc::clone(bodies), Arc::clone(&shared));
             tasks.spawn(async move {
                 let (started, mut was_logged) = (Instant::now(), false);
-                while let Err(status) = this.bring(member.id, &bodies, &shared).await {
+                while let Err(status) = this.send_missing(member.id, &bodies, &shared).await {
                     let is_slow = started.elapsed() >= Duration::from_secs(limits::SPREAD_SLOW_SECS);
                     if is_slow && !std::mem::replace(&mut was_logged, true) {
-                        warn!(replica = %Id(member.id), reason = status.message(), "cannot send bodies to a replica; retrying");
+                        warn!(replica = %ReplicaId(member.id), reason = status.message(), "cannot send bodies to a replica; retrying");
                     }
-                    tokio::time::sleep(AGAIN).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 member.votes
             });
@@ -73,11 +73,11 @@ impl Replicas {
     }
 
     /// Sends a replica those of `digests` that it is missing.
-    async fn bring(&self, to: u64, bodies: &Arc<Bodies>, digests: &[Digest]) -> Result<(), Status> {
+    async fn send_missing(&self, to: u64, bodies: &Arc<BodyCache>, digests: &[Digest]) -> Result<(), Status> {
         for part in digests.chunks(limits::REPLICA_DIGESTS_MAX) {
-            let mut client = self.client_for(to, Way::Bodies)?;
-            let missing = within(client.lacks(wire(part))).await?.into_inner();
-            let missing = domain(&missing)?;
+            let mut client = self.client_for(to, Traffic::Bodies)?;
+            let missing = with_timeout(client.lacks(encode_digests(part))).await?.into_inner();
+            let missing = decode_digests(&missing)?;
             if !missing.is_empty() {
                 client.put(ReceiverStream::new(read(Arc::clone(bodies), missing))).await?;
             }
@@ -86,21 +86,21 @@ impl Replicas {
     }
 
     /// Fetches and stores bodies from one replica. Returns the digests received.
-    async fn fetch(&self, from: u64, bodies: &Arc<Bodies>, digests: &[Digest]) -> Result<BTreeSet<Digest>, Status> {
-        let mut client = self.client_for(from, Way::Bodies)?;
-        let stream = within(client.fetch(wire(digests))).await?.into_inner();
+    async fn fetch(&self, from: u64, bodies: &Arc<BodyCache>, digests: &[Digest]) -> Result<BTreeSet<Digest>, Status> {
+        let mut client = self.client_for(from, Traffic::Bodies)?;
+        let stream = with_timeout(client.fetch(encode_digests(digests))).await?.into_inner();
         store(Arc::clone(bodies), stream).await
     }
 
     /// Tries each replica in turn. Returns the digests that none of them had.
-    async fn fetch_anywhere(&self, bodies: &Arc<Bodies>, mut wanted: BTreeSet<Digest>) -> BTreeSet<Digest> {
+    async fn fetch_anywhere(&self, bodies: &Arc<BodyCache>, mut wanted: BTreeSet<Digest>) -> BTreeSet<Digest> {
         for Member { id, .. } in self.others() {
             let digests: Vec<Digest> = wanted.iter().copied().collect();
             for part in digests.chunks(limits::REPLICA_DIGESTS_MAX) {
                 match self.fetch(id, bodies, part).await {
                     Ok(found) => wanted.retain(|digest| !found.contains(digest)),
                     Err(status) => {
-                        debug!(replica = %Id(id), reason = status.message(), "cannot fetch bodies from a replica");
+                        debug!(replica = %ReplicaId(id), reason = status.message(), "cannot fetch bodies from a replica");
                         break;
                     }
                 }
@@ -114,7 +114,7 @@ impl Replicas {
 }
 
 /// Fetches missing bodies until the hub stops, and calls `on_fetched` when some have arrived.
-pub async fn fill(hub: Arc<Hub>) {
+pub async fn run(hub: Arc<Hub>) {
     let mut stop = hub.stop.clone();
     // After this long, the sender has stopped retrying a replica that was unreachable.
     let mut interval = tokio::time::interval(Duration::from_secs(limits::STRAGGLER_SECS_MAX));
@@ -122,16 +122,16 @@ pub async fn fill(hub: Arc<Hub>) {
     loop {
         tokio::select! {
             () = stopping(&mut stop) => return,
-            () = hub.bodies.some_wanted() => {}
+            () = hub.bodies.missing_added() => {}
             _ = interval.tick() => {
                 let now = hub.state().fleet().sources.clone();
                 if !now.ptr_eq(&sources) || checked.elapsed() >= Duration::from_secs(limits::COLLECT_SECS) {
                     (checked, sources) = (Instant::now(), now);
-                    lacking(&hub).await;
+                    check_missing(&hub).await;
                 }
             }
         }
-        let wanted = hub.bodies.take_wanted();
+        let wanted = hub.bodies.take_missing();
         if wanted.is_empty() || hub.replicas.others().is_empty() {
             continue;
         }
@@ -140,24 +140,24 @@ pub async fn fill(hub: Arc<Hub>) {
         if remaining.len() < count {
             info!(bodies = count - remaining.len(), "fetched bodies from other replicas");
             hub.metrics.bodies_missing.set(i64::try_from(remaining.len()).unwrap_or(i64::MAX));
-            hub.node.nudge_all();
+            hub.status.nudge_all();
         }
         if !remaining.is_empty() {
             debug!(bodies = remaining.len(), "no reachable replica has the requested bodies");
             tokio::time::sleep(Duration::from_secs(limits::BODIES_WANTED_SECS)).await;
             // Retry only bodies that the log references: a spoke may ask for ones that were collected long ago.
-            lacking(&hub).await;
+            check_missing(&hub).await;
         }
     }
 }
 
 /// Queues the referenced bodies that are missing here for fetching, and returns their number.
-pub(super) async fn lacking(hub: &Arc<Hub>) -> usize {
+pub(super) async fn check_missing(hub: &Arc<Hub>) -> usize {
     let (hub, metrics) = (Arc::clone(hub), Arc::clone(&hub.metrics));
     let checked = spawn_blocking(move || {
         let missing = gc::missing(hub.state().fleet(), hub.bodies.store());
         missing.map(|missing| {
-            missing.iter().for_each(|digest| hub.bodies.want(*digest));
+            missing.iter().for_each(|digest| hub.bodies.mark_missing(*digest));
             missing.len()
         })
     });
@@ -175,7 +175,7 @@ pub(super) async fn lacking(hub: &Arc<Hub>) -> usize {
 }
 
 /// Streams bodies from the store, skipping any that no longer exist.
-pub(super) fn read(bodies: Arc<Bodies>, digests: Vec<Digest>) -> mpsc::Receiver<Body> {
+pub(super) fn read(bodies: Arc<BodyCache>, digests: Vec<Digest>) -> mpsc::Receiver<Body> {
     let (out, packed) = mpsc::channel(1);
     spawn_blocking(move || {
         for digest in digests {
@@ -194,7 +194,7 @@ pub(super) fn read(bodies: Arc<Bodies>, digests: Vec<Digest>) -> mpsc::Receiver<
 
 /// Durably stores the bodies that another replica sends, and returns their digests.
 pub(super) async fn store(
-    bodies: Arc<Bodies>,
+    bodies: Arc<BodyCache>,
     mut stream: impl tokio_stream::Stream<Item = Result<Body, Status>> + Unpin,
 ) -> Result<BTreeSet<Digest>, Status> {
     let (mut all, mut batch, mut bytes) = (BTreeSet::new(), Vec::new(), 0);
@@ -213,7 +213,7 @@ pub(super) async fn store(
             let put = spawn_blocking(move || {
                 let parts: Vec<(Digest, Kind, &[u8])> =
                     data.iter().map(|(digest, kind, body)| (*digest, *kind, &**body)).collect();
-                bodies.take_in(&parts)
+                bodies.put_local(&parts)
             });
             let put = put.await.map_err(|_| Status::internal("storing bodies panicked"))?;
             put.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -240,11 +240,11 @@ fn digest(bytes: &[u8]) -> Result<Digest, Status> {
     digest.map_err(|_| Status::invalid_argument("a digest from another replica is not 32 bytes long"))
 }
 
-pub(super) fn wire(digests: &[Digest]) -> Digests {
+pub(super) fn encode_digests(digests: &[Digest]) -> Digests {
     Digests { digests: digests.iter().map(|digest| digest.0.to_vec().into()).collect() }
 }
 
-pub(super) fn domain(digests: &Digests) -> Result<Vec<Digest>, Status> {
+pub(super) fn decode_digests(digests: &Digests) -> Result<Vec<Digest>, Status> {
     if digests.digests.len() > limits::REPLICA_DIGESTS_MAX {
         return Err(Status::invalid_argument(format!("more than {} digests", limits::REPLICA_DIGESTS_MAX)));
     }
@@ -252,9 +252,9 @@ pub(super) fn domain(digests: &Digests) -> Result<Vec<Digest>, Status> {
 }
 
 /// Displays a replica id in hexadecimal.
-pub(super) struct Id(pub(super) u64);
+pub(super) struct ReplicaId(pub(super) u64);
 
-impl std::fmt::Display for Id {
+impl std::fmt::Display for ReplicaId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:016x}", self.0)
     }

@@ -20,33 +20,33 @@ pub(super) const REMOVED: &str = "this replica was removed from the hub";
 
 /// The connection pool. Clones share it.
 #[derive(Clone)]
-pub struct Peers(Arc<Inner>);
+pub struct PeerConnections(Arc<Inner>);
 
 struct Inner {
     authority: Arc<Authority>,
     /// Set once the log is open.
     own_id: OnceLock<u64>,
-    ways: Mutex<BTreeMap<(u64, Way), Held>>,
+    pool: Mutex<BTreeMap<(u64, Traffic), Pooled>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Way {
+pub(super) enum Traffic {
     Log(Lane),
     Bodies,
     /// Small requests.
-    Talk,
+    Control,
 }
 
-struct Held {
+struct Pooled {
     address: String,
     channel: Channel,
     since: Instant,
 }
 
-impl Peers {
+impl PeerConnections {
     #[must_use]
     pub fn new(authority: Arc<Authority>) -> Self {
-        Self(Arc::new(Inner { authority, own_id: OnceLock::new(), ways: Mutex::default() }))
+        Self(Arc::new(Inner { authority, own_id: OnceLock::new(), pool: Mutex::default() }))
     }
 
     /// Sets this replica's id, which is needed before any call.
@@ -55,21 +55,21 @@ impl Peers {
         let _ = self.0.own_id.set(own_id);
     }
 
-    pub(super) fn client(&self, to: u64, address: &str, way: Way) -> Result<PeerClient<Channel>, Status> {
+    pub(super) fn client(&self, to: u64, address: &str, traffic: Traffic) -> Result<PeerClient<Channel>, Status> {
         // Replicas use the first address; the others are for spokes and operators.
         let address = address.split(',').next().unwrap_or_default();
         if address.is_empty() {
             return Err(Status::unavailable(format!("replica {to:016x} has not announced its address")));
         }
-        let mut ways = self.0.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pool = self.0.pool.lock().unwrap_or_else(PoisonError::into_inner);
         let max_age = Duration::from_secs(limits::REPLICA_CONNECTION_SECS_MAX);
-        let is_reusable = |pooled: &&Held| pooled.address == address && pooled.since.elapsed() < max_age;
-        let channel = match ways.get(&(to, way)).filter(is_reusable) {
+        let is_reusable = |pooled: &&Pooled| pooled.address == address && pooled.since.elapsed() < max_age;
+        let channel = match pool.get(&(to, traffic)).filter(is_reusable) {
             Some(pooled) => pooled.channel.clone(),
             None => {
-                let channel = self.connect(address, way)?;
+                let channel = self.connect(address, traffic)?;
                 let (address, since) = (address.to_owned(), Instant::now());
-                ways.insert((to, way), Held { address, channel: channel.clone(), since });
+                pool.insert((to, traffic), Pooled { address, channel: channel.clone(), since });
                 channel
             }
         };
@@ -78,7 +78,7 @@ impl Peers {
     }
 
     /// Connects lazily, and reconnects after a failure.
-    fn connect(&self, address: &str, way: Way) -> Result<Channel, Status> {
+    fn connect(&self, address: &str, traffic: Traffic) -> Result<Channel, Status> {
         let own_id = *self.0.own_id.get().ok_or_else(|| Status::unavailable("this replica is still starting"))?;
         let authority = &self.0.authority;
         let issued = authority.issue(&Name::Replica(own_id), SystemTime::now());
@@ -97,29 +97,29 @@ impl Peers {
             .http2_keep_alive_interval(ping)
             .keep_alive_timeout(ping)
             .keep_alive_while_idle(true);
-        if way == Way::Bodies {
+        if traffic == Traffic::Bodies {
             endpoint = endpoint.initial_stream_window_size(limits::REPLICA_WINDOW_BYTES);
         }
         Ok(endpoint.connect_lazy())
     }
 }
 
-impl Network for Peers {
+impl Network for PeerConnections {
     async fn call(&self, to: u64, address: &str, lane: Lane, message: Vec<u8>) -> Result<Vec<u8>, Unanswered> {
-        let mut client = self.client(to, address, Way::Log(lane)).map_err(|status| unanswered(&status))?;
+        let mut client = self.client(to, address, Traffic::Log(lane)).map_err(|status| unanswered(&status))?;
         let response = client.log(LogMessage { message: message.into(), to }).await;
         response.map(|response| response.into_inner().message.into()).map_err(|status| unanswered(&status))
     }
 }
 
 fn unanswered(status: &Status) -> Unanswered {
-    if says_removed(status) {
+    if is_removed_error(status) {
         return Unanswered::Removed;
     }
     Unanswered::Unreachable(status.message().to_owned())
 }
 
 /// Whether the error means that this replica was removed from the hub.
-pub(super) fn says_removed(status: &Status) -> bool {
+pub(super) fn is_removed_error(status: &Status) -> bool {
     status.code() == Code::PermissionDenied && status.message() == REMOVED
 }

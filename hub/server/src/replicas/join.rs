@@ -18,7 +18,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-use super::bodies::Id;
+use super::bodies::ReplicaId;
 use crate::app::Hub;
 use crate::identity::{self, Error, Keys};
 use crate::leader::Refused;
@@ -87,11 +87,11 @@ impl admission_server::Admission for Admission {
         }
         let command = Command::JoinReplica { token: token_id, replica };
         self.hub.leader.command(command).await.map_err(|refused| match refused {
-            Refused::Because(reason) => Status::failed_precondition(reason),
+            CommandError::Rejected(reason) => Status::failed_precondition(reason),
             other => Status::unavailable(other.to_string()),
         })?;
         self.hub.replicas.change(replica, Some(&address)).await?;
-        info!(replica = %Id(replica), address, "a replica joined the hub");
+        info!(replica = %ReplicaId(replica), address, "a replica joined the hub");
         let identity = &self.hub.identity;
         Ok(Response::new(JoinResponse {
             hub_id: identity.hub.hub_id.clone(),
@@ -106,11 +106,11 @@ impl admission_server::Admission for Admission {
 /// and use a new token.
 pub async fn join(dir: &Dir, advertise: &[String], token: &ReplicaToken) -> Result<String, Error> {
     let address = identity::begin(dir, advertise)?;
-    let replica = crate::storage::state_machine::join(dir).await?;
+    let replica = crate::storage::state_machine::create_joining_log(dir).await?;
     let request = JoinRequest { token_id: token.id.clone(), secret: token.secret.clone(), replica, address };
     let mut reasons = Vec::new();
     for address in &token.addresses {
-        match ask(address, token, request.clone()).await {
+        match call_join(address, token, request.clone()).await {
             Ok(response) => {
                 let JoinResponse { hub_id, roots, authority_key, mac_key } = response;
                 let keys = Keys { authority: authority_key.to_vec().into(), mac: mac_key.to_vec().into() };
@@ -123,13 +123,13 @@ pub async fn join(dir: &Dir, advertise: &[String], token: &ReplicaToken) -> Resu
     Err(Error::NotAdmitted(reasons.join("; ")))
 }
 
-async fn ask(address: &str, token: &ReplicaToken, request: JoinRequest) -> Result<JoinResponse, Status> {
+async fn call_join(address: &str, token: &ReplicaToken, request: JoinRequest) -> Result<JoinResponse, Status> {
     let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&token.ca)).domain_name(SERVER_NAME);
     let unreachable = |error: tonic::transport::Error| Status::unavailable(error.to_string());
     let endpoint = Endpoint::from_shared(format!("https://{address}")).and_then(|one| one.tls_config(tls));
     let limit = std::time::Duration::from_secs(limits::RELAY_SECS_MAX);
     let channel = endpoint.map_err(unreachable)?.connect_timeout(limit).connect().await.map_err(unreachable)?;
-    super::within(AdmissionClient::new(channel).join(request)).await.map(Response::into_inner)
+    super::with_timeout(AdmissionClient::new(channel).join(request)).await.map(Response::into_inner)
 }
 
 #[cfg(test)]

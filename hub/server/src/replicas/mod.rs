@@ -23,15 +23,15 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::storage::state_machine::Raft;
-use connections::Way;
-use consistency::Marks;
+use connections::Traffic;
+use consistency::DigestHistory;
 
 pub use crate::api::peer::{Service, only_replicas};
 pub use crate::leader::membership::tend;
 pub use crate::leader::relay::Relay;
 pub use bodies::fill;
-pub use connections::Peers;
-pub use consistency::{Mark, agree};
+pub use connections::PeerConnections;
+pub use consistency::{StateDigest, agree};
 pub use join::{Admission, ReplicaToken, join};
 pub use status_sync::listen;
 
@@ -39,19 +39,19 @@ pub use status_sync::listen;
 #[derive(Clone)]
 pub struct Replicas {
     raft: Raft,
-    peers: Peers,
+    peers: PeerConnections,
     /// This replica's advertised addresses.
     addresses: Vec<String>,
-    marks: Arc<Marks>,
+    digests: Arc<DigestHistory>,
     /// False while the leader does not accept the reports that this replica forwards.
-    is_heard: Arc<watch::Sender<bool>>,
+    forwarding_ok: Arc<watch::Sender<bool>>,
 }
 
 impl Replicas {
     #[must_use]
-    pub fn new(raft: Raft, peers: Peers, addresses: Vec<String>) -> Self {
+    pub fn new(raft: Raft, peers: PeerConnections, addresses: Vec<String>) -> Self {
         peers.identify(raft.id());
-        Self { raft, peers, addresses, marks: Arc::default(), is_heard: Arc::new(watch::channel(true).0) }
+        Self { raft, peers, addresses, digests: Arc::default(), forwarding_ok: Arc::new(watch::channel(true).0) }
     }
 
     /// This replica's addresses as stored in the membership list.
@@ -82,10 +82,10 @@ impl Replicas {
 
     /// Resolves once this replica has, for a while, had no leader or been unable to forward reports. Spokes and
     /// watchers should then move to another replica.
-    pub async fn forsaken(self) {
+    pub async fn isolated(self) {
         tokio::select! {
-            () = lasts(self.leader(), |leader| *leader == Leader::Unknown) => {}
-            () = lasts(self.is_heard.subscribe(), |is_heard| !is_heard) => {}
+            () = persists(self.leader(), |leader| *leader == Leader::Unknown) => {}
+            () = persists(self.forwarding_ok.subscribe(), |forwarding_ok| !forwarding_ok) => {}
         }
     }
 
@@ -135,7 +135,7 @@ impl Replicas {
 
     async fn change_at(&self, leader: u64, id: u64, address: Option<&str>) -> Result<(), Status> {
         let request = ChangeRequest { replica: id, address: address.unwrap_or_default().to_owned() };
-        let response = within(self.client(leader)?.change(request)).await?.into_inner();
+        let response = with_timeout(self.client(leader)?.change(request)).await?.into_inner();
         if response.refused.is_empty() { Ok(()) } else { Err(Status::failed_precondition(response.refused)) }
     }
 
@@ -178,15 +178,15 @@ impl Replicas {
     }
 
     /// Forwards a webhook to the leader.
-    pub async fn hook(&self, request: HookRequest) -> Result<HookResponse, Status> {
+    pub async fn forward_webhook(&self, request: HookRequest) -> Result<HookResponse, Status> {
         let leader = *self.raft.leader().borrow();
         let Leader::Other(id) = leader else { return Err(no_leader()) };
         // The payload may be large.
-        Ok(within(self.client_for(id, Way::Bodies)?.hook(request)).await?.into_inner())
+        Ok(with_timeout(self.client_for(id, Traffic::Bodies)?.hook(request)).await?.into_inner())
     }
 
     /// Forwards a diff request to the replica that the spoke is connected to.
-    pub async fn ask(&self, id: u64, request: &DiffRequest) -> Result<DiffResponse, Status> {
+    pub async fn forward_diff(&self, id: u64, request: &DiffRequest) -> Result<DiffResponse, Status> {
         let request = AskRequest { request: request.encode_to_vec().into() };
         // No timeout here: the other replica limits how long it waits for the spoke.
         let response = self.client(id)?.ask(request).await?.into_inner();
@@ -195,13 +195,13 @@ impl Replicas {
 
     /// A client for small requests.
     fn client(&self, id: u64) -> Result<PeerClient<Channel>, Status> {
-        self.client_for(id, Way::Talk)
+        self.client_for(id, Traffic::Control)
     }
 
-    fn client_for(&self, id: u64, way: Way) -> Result<PeerClient<Channel>, Status> {
+    fn client_for(&self, id: u64, traffic: Traffic) -> Result<PeerClient<Channel>, Status> {
         let member = self.members().into_iter().find(|member| member.id == id);
         let member = member.ok_or_else(|| Status::unavailable(format!("replica {id:016x} is not a known member")))?;
-        self.peers.client(id, &member.address, way)
+        self.peers.client(id, &member.address, traffic)
     }
 }
 
@@ -209,7 +209,7 @@ fn no_leader() -> Status {
     Status::unavailable("the hub has no leader; a majority of its replicas must be running and connected; try again")
 }
 
-async fn within<T>(response: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+async fn with_timeout<T>(response: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let limit = Duration::from_secs(limits::REPLICA_ANSWER_SECS_MAX);
     let timed_out =
         |_| Err(Status::unavailable(format!("another replica did not answer within {} s", limit.as_secs())));
@@ -217,7 +217,7 @@ async fn within<T>(response: impl Future<Output = Result<T, Status>>) -> Result<
 }
 
 /// Resolves once `condition` has held for `limits::LEADER_LOST_SECS` without interruption.
-async fn lasts<T>(mut state: watch::Receiver<T>, condition: impl Fn(&T) -> bool) {
+async fn persists<T>(mut state: watch::Receiver<T>, condition: impl Fn(&T) -> bool) {
     let grace = Duration::from_secs(limits::LEADER_LOST_SECS);
     // A closed channel means that the log, and with it the hub, has stopped.
     while state.wait_for(&condition).await.is_ok() {

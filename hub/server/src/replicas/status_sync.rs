@@ -14,29 +14,29 @@ use tokio::task::JoinSet;
 use tonic::Status;
 use tracing::{info, warn};
 
-use super::bodies::Id;
-use super::{Mark, Replicas, connections, within};
+use super::bodies::ReplicaId;
+use super::{Replicas, StateDigest, connections, with_timeout};
 use crate::app::{Hub, stopping};
 use crate::leader::relay;
-use crate::status::{Remembered, SourceState, unix_millis};
+use crate::status::{ClusterSnapshot, SourceState, unix_millis};
 
 /// The minimum time between updates, and the delay before reconnecting.
-const AGAIN: Duration = Duration::from_millis(limits::REMEMBER_MILLIS_MIN);
+const RETRY_DELAY: Duration = Duration::from_millis(limits::REMEMBER_MILLIS_MIN);
 
 /// Sends the full status and then every change, until the receiver disconnects or the hub stops.
-pub(super) async fn tell(hub: Arc<Hub>, out: mpsc::Sender<Result<Memory, Status>>) {
-    let (mut changes, mut leader, mut stop) = (hub.node.changes(), hub.replicas.leader(), hub.stop.clone());
+pub(super) async fn send(hub: Arc<Hub>, out: mpsc::Sender<Result<Memory, Status>>) {
+    let (mut changes, mut leader, mut stop) = (hub.status.changes(), hub.replicas.leader(), hub.stop.clone());
     let (mut applied, mut sent) = (hub.applied.clone(), 0);
     loop {
         changes.mark_unchanged();
         leader.mark_unchanged();
-        let (clusters, counter) = hub.node.changed_since(sent);
+        let (clusters, counter) = hub.status.changed_since(sent);
         sent = counter;
         let (leads, applied_index) = (hub.replicas.leads(), applied.borrow_and_update().index);
         for clusters in parts(&clusters) {
-            let mark = hub.replicas.marks.newest().map(Into::into);
-            let sources = if leads { hub.node.own_sources().into_iter().map(source).collect() } else { Vec::new() };
-            let inputs = if leads { hub.node.seen_around().encode() } else { Vec::new() };
+            let mark = hub.replicas.digests.newest().map(Into::into);
+            let sources = if leads { hub.status.own_sources().into_iter().map(name).collect() } else { Vec::new() };
+            let inputs = if leads { hub.status.planner_inputs().encode() } else { Vec::new() };
             let (unix_millis, inputs) = (unix_millis(), inputs.into());
             let memory =
                 Memory { clusters, sources, leads, applied_index, mark, level: LEVEL, unix_millis, around: inputs };
@@ -45,7 +45,7 @@ pub(super) async fn tell(hub: Arc<Hub>, out: mpsc::Sender<Result<Memory, Status>
             }
         }
         let next = async {
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             tokio::select! {
                 _ = changes.changed() => {}
                 _ = leader.changed() => {}
@@ -63,7 +63,7 @@ pub(super) async fn tell(hub: Arc<Hub>, out: mpsc::Sender<Result<Memory, Status>
 }
 
 /// Splits an update into messages. There is always at least one, because it also carries the applied index.
-fn parts(clusters: &[(String, Remembered)]) -> Vec<Vec<ClusterMemory>> {
+fn parts(clusters: &[(String, ClusterSnapshot)]) -> Vec<Vec<ClusterMemory>> {
     let (mut parts, mut bytes) = (vec![Vec::new()], 0);
     for (name, one) in clusters {
         let one = cluster(name, one);
@@ -78,7 +78,7 @@ fn parts(clusters: &[(String, Remembered)]) -> Vec<Vec<ClusterMemory>> {
 }
 
 /// Keeps one receiving task per replica until the hub stops.
-pub async fn listen(hub: Arc<Hub>) {
+pub async fn run(hub: Arc<Hub>) {
     let mut tasks = JoinSet::new();
     let mut receivers = std::collections::BTreeMap::new();
     let mut interval = tokio::time::interval(Duration::from_millis(limits::TEND_MILLIS));
@@ -93,68 +93,68 @@ pub async fn listen(hub: Arc<Hub>) {
             let is_member = others.iter().any(|member| member.id == *id);
             if !is_member {
                 task.abort();
-                hub.node.others().forget(*id);
+                hub.status.remote().forget(*id);
             }
             is_member
         });
         for member in others {
-            receivers.entry(member.id).or_insert_with(|| tasks.spawn(hear(Arc::clone(&hub), member.id)));
+            receivers.entry(member.id).or_insert_with(|| tasks.spawn(receive(Arc::clone(&hub), member.id)));
         }
     }
 }
 
 /// Receives one replica's status, reconnecting after errors.
-async fn hear(hub: Arc<Hub>, id: u64) {
+async fn receive(hub: Arc<Hub>, id: u64) {
     let mut was_reachable = true;
     loop {
         let ended = hub.replicas.remember(&hub, id).await;
-        let is_reachable = hub.node.others().heard(id).is_some();
+        let is_reachable = hub.status.remote().progress(id).is_some();
         // Log only the first of consecutive failures.
         if let Err(status) = ended.as_ref().map_err(|status| status.message()).map_err(str::to_owned)
             && (is_reachable || was_reachable)
         {
-            warn!(replica = %Id(id), reason = status, "replica is unreachable");
+            warn!(replica = %ReplicaId(id), reason = status, "replica is unreachable");
         }
-        if ended.is_err_and(|status| connections::says_removed(&status)) {
+        if ended.is_err_and(|status| connections::is_removed_error(&status)) {
             hub.raft.end_as_removed();
         }
         was_reachable = is_reachable;
-        hub.node.others().lose(id);
-        hub.node.notify();
-        tokio::time::sleep(AGAIN).await;
+        hub.status.remote().mark_unreachable(id);
+        hub.status.notify();
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
 impl Replicas {
     async fn remember(&self, hub: &Hub, id: u64) -> Result<(), Status> {
         let mut client = self.client(id)?;
-        let mut stream = within(client.remember(RememberRequest {})).await?.into_inner();
+        let mut stream = with_timeout(client.remember(RememberRequest {})).await?.into_inner();
         while let Some(memory) = stream.message().await? {
-            let clusters = memory.clusters.iter().map(|one| Ok((one.cluster.clone(), remembered(one)?)));
+            let clusters = memory.clusters.iter().map(|one| Ok((one.cluster.clone(), decode_cluster(one)?)));
             let clusters = clusters.collect::<Result<Vec<_>, Status>>()?;
-            if hub.node.others().heard(id).is_none() {
-                info!(replica = %Id(id), "replica is reachable");
+            if hub.status.remote().progress(id).is_none() {
+                info!(replica = %ReplicaId(id), "replica is reachable");
             }
             let sources = memory.leads.then(|| memory.sources.into_iter().map(state).collect());
-            hub.node.others().support(id, memory.level);
+            hub.status.remote().set_level(id, memory.level);
             if memory.unix_millis > 0 {
-                hub.node.others().note_clock(id, memory.unix_millis);
+                hub.status.remote().set_clock(id, memory.unix_millis);
             }
             if let Some(inputs) = Around::decode(&memory.around) {
-                hub.node.see_around(&inputs);
+                hub.status.set_planner_inputs(&inputs);
             }
-            hub.node.others().take(id, clusters, sources, memory.applied_index);
-            if let Some(mark) = memory.mark.as_ref().and_then(Mark::of) {
-                hub.node.others().note(id, mark);
+            hub.status.remote().merge(id, clusters, sources, memory.applied_index);
+            if let Some(mark) = memory.mark.as_ref().and_then(StateDigest::of) {
+                hub.status.remote().set_digest(id, mark);
             }
-            hub.node.notify();
+            hub.status.notify();
         }
         Ok(())
     }
 }
 
-fn cluster(name: &str, one: &Remembered) -> ClusterMemory {
-    let Remembered { session, connection, reports } = one;
+fn cluster(name: &str, one: &ClusterSnapshot) -> ClusterMemory {
+    let ClusterSnapshot { session, connection, reports } = one;
     ClusterMemory {
         cluster: name.to_owned(),
         last_session: Some(relay::session(*session)),
@@ -169,12 +169,12 @@ fn cluster(name: &str, one: &Remembered) -> ClusterMemory {
     }
 }
 
-fn remembered(one: &ClusterMemory) -> Result<Remembered, Status> {
+fn decode_cluster(one: &ClusterMemory) -> Result<ClusterSnapshot, Status> {
     let reports = one.reports.iter().map(|report| {
         let since = report.since_unix_millis;
         relay::decode(report).map(|(_, report)| (report.bundle.clone(), (Arc::new(report), since)))
     });
-    Ok(Remembered {
+    Ok(ClusterSnapshot {
         session: one.last_session.map(relay::session_id).unwrap_or_default(),
         connection: Connection {
             connected: one.connected,
@@ -189,13 +189,13 @@ fn remembered(one: &ClusterMemory) -> Result<Remembered, Status> {
     })
 }
 
-fn source((source, state): (String, SourceState)) -> SourceMemory {
+fn name((name, state): (String, SourceState)) -> SourceMemory {
     let SourceState { error, unpublished, fetched_unix_millis } = state;
-    SourceMemory { source, error, unpublished, fetched_unix_millis: fetched_unix_millis.unwrap_or_default() }
+    SourceMemory { name, error, unpublished, fetched_unix_millis: fetched_unix_millis.unwrap_or_default() }
 }
 
 fn state(memory: SourceMemory) -> (String, SourceState) {
-    let SourceMemory { source, error, unpublished, fetched_unix_millis } = memory;
+    let SourceMemory { name, error, unpublished, fetched_unix_millis } = memory;
     let fetched_unix_millis = Some(fetched_unix_millis).filter(|at| *at > 0);
-    (source, SourceState { error, unpublished, fetched_unix_millis })
+    (name, SourceState { error, unpublished, fetched_unix_millis })
 }

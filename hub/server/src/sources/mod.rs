@@ -17,23 +17,23 @@ use proto_model::Digest;
 use tracing::{info, warn};
 
 use crate::app::Hub;
-use crate::leader::{Asked, Prepared};
+use crate::leader::{PreparedCommit, RenderRequest};
 use crate::rate_limit::jitter_millis;
 use crate::status::unix_millis;
 use crate::storage::state_machine;
 use prepare::Preparer;
 
-pub use crate::fetch_limiter::Room;
+pub use crate::fetch_limiter::FetchLimiter;
 pub use root::{check_root, lead};
-pub use supervisor::Places;
+pub use supervisor::SourceDirs;
 use supervisor::manage;
-pub use trigger::{Followed, Pokes};
+pub use trigger::{Trigger, Triggers};
 
-pub const ROOT: &str = "main";
+pub const ROOT_SOURCE: &str = "main";
 
 /// The configuration of one source.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Spec {
+pub struct SourceConfig {
     pub name: String,
     /// A path or a URL.
     pub url: String,
@@ -55,12 +55,12 @@ pub struct Spec {
     /// Whether to accept a head that does not descend from the previous one without approval.
     pub follows_rewinds: bool,
     /// The source's permissions; `None` for the root source, which is unrestricted.
-    pub may: Option<May>,
+    pub permissions: Option<May>,
     /// Contains the Git mirrors of all sources.
     pub mirrors: PathBuf,
 }
 
-impl Spec {
+impl SourceConfig {
     /// The mirror's path depends on the URL, so that histories never mix.
     fn mirror(&self) -> PathBuf {
         let mut url = Digest::of(self.url.as_bytes()).to_string();
@@ -88,77 +88,79 @@ fn is_local(url: &str) -> bool {
     hub_git::place(url) == Place::Local
 }
 
-struct Follower {
+struct Poller {
     hub: Arc<Hub>,
-    spec: Spec,
+    spec: SourceConfig,
     fetcher: Fetcher,
     preparer: Preparer,
     /// The commit last submitted to the leader.
-    given: Option<String>,
+    submitted: Option<String>,
 }
 
 /// Why the poller woke up.
-enum Due {
-    Look,
+enum Wakeup {
+    Poll,
     /// The leader needs additional renderings of the current commit.
-    More(Asked),
+    RenderMore(RenderRequest),
     /// Failed renderings are due for a retry.
-    Again,
+    Retry,
     /// Slow renderings have finished.
-    Late,
+    LateResults,
 }
 
 /// Polls a source until the hub stops.
-async fn follow(hub: Arc<Hub>, spec: Spec, fetcher: Fetcher) {
+async fn follow(hub: Arc<Hub>, spec: SourceConfig, fetcher: Fetcher) {
     let place = hub_git::place(&spec.url);
     let preparer = Preparer::new(Arc::clone(&hub), spec.clone(), spec.mirror());
     let (mut stop, mut applied, mut missing) = (hub.stop.clone(), hub.applied.clone(), hub.leader.missing());
-    let followed = hub.pokes.begin(&spec);
+    let trigger = hub.triggers.begin(&spec);
     let mut schedule = Schedule::new(place);
     if let Some(poll) = spec.poll {
         schedule = schedule.polled_every(u64::try_from(poll.as_millis()).unwrap_or(u64::MAX));
     }
-    let mut follower = Follower { hub, spec, fetcher, preparer, given: None };
+    let mut poller = Poller { hub, spec, fetcher, preparer, submitted: None };
     let start = Instant::now();
     let millis = || u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
-    let (mut last_approved, name) = (None, follower.spec.name.clone());
+    let (mut last_approved, name) = (None, poller.spec.name.clone());
     loop {
-        let given = follower.given.clone();
+        let submitted = poller.submitted.clone();
         let wait = Duration::from_millis(schedule.next_millis().saturating_sub(millis()));
-        let due = tokio::select! {
+        let wakeup = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            () = tokio::time::sleep(wait) => Due::Look,
-            () = reached(follower.preparer.due()) => Due::Again,
-            () = follower.preparer.came() => Due::Late,
-            () = followed.poked() => {
+            () = tokio::time::sleep(wait) => Wakeup::Poll,
+            () = reached(poller.preparer.due()) => Wakeup::Retry,
+            () = poller.preparer.wait_for_results() => Wakeup::LateResults,
+            () = trigger.fired() => {
                 schedule.hooked();
                 // Webhook fetches are rate-limited, so one may not be due yet.
                 continue;
             }
             Ok(()) = missing.changed() => {
-                Due::More(missing.borrow_and_update().get(&name).cloned().unwrap_or_default())
+                Wakeup::RenderMore(missing.borrow_and_update().get(&name).cloned().unwrap_or_default())
             }
             // Fetch once per approval; if that fails, the schedule decides when to retry.
             Ok(now) = applied.wait_for(|now| {
-                approved(state_machine::fleet(now), &name, given.as_deref()).is_some_and(|commit| last_approved.as_deref() != Some(commit))
+                approved(state_machine::fleet(now), &name, submitted.as_deref()).is_some_and(|commit| last_approved.as_deref() != Some(commit))
             }) => {
-                last_approved = approved(state_machine::fleet(&now), &name, given.as_deref()).map(str::to_owned);
+                last_approved = approved(state_machine::fleet(&now), &name, submitted.as_deref()).map(str::to_owned);
                 schedule.poke();
-                Due::Look
+                Wakeup::Poll
             }
         };
         let jitter = jitter_millis(1 << 20) as f64 / f64::from(1 << 20);
-        match due {
-            Due::Look => {}
-            Due::More(_) | Due::Again | Due::Late => {
-                let given = match due {
+        match wakeup {
+            Wakeup::Poll => {}
+            Wakeup::RenderMore(_) | Wakeup::Retry | Wakeup::LateResults => {
+                let submitted = match wakeup {
                     // Ignore requests for a different commit.
-                    Due::More(more) if more.inputs.is_empty() || !follower.preparer.is_at(&more.commit) => continue,
-                    Due::More(more) => follower.give_more(&more.inputs).await,
-                    Due::Late => follower.give_more(&[]).await,
-                    _ => follower.try_again().await,
+                    Wakeup::RenderMore(more) if more.inputs.is_empty() || !poller.preparer.is_at(&more.commit) => {
+                        continue;
+                    }
+                    Wakeup::RenderMore(more) => poller.submit_more(&more.inputs).await,
+                    Wakeup::LateResults => poller.submit_more(&[]).await,
+                    _ => poller.retry().await,
                 };
-                if let Err(reason) = given {
+                if let Err(reason) = submitted {
                     // The next poll submits the whole commit again.
                     schedule.failed(millis(), &reason, jitter);
                 }
@@ -167,9 +169,9 @@ async fn follow(hub: Arc<Hub>, spec: Spec, fetcher: Fetcher) {
         }
         let result = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            result = follower.look() => result,
+            result = poller.poll() => result,
         };
-        follower.tell(result.as_ref().err());
+        poller.record_status(result.as_ref().err());
         match result {
             Ok(()) => schedule.succeeded(millis(), jitter),
             Err(reason) => schedule.failed(millis(), &reason, jitter),
@@ -185,14 +187,14 @@ async fn reached(instant: Option<Instant>) {
 }
 
 /// The commit of an approved rewind that has not been submitted yet.
-fn approved<'a>(fleet: &'a hub_core::state::Fleet, source: &str, given: Option<&str>) -> Option<&'a str> {
+fn approved<'a>(fleet: &'a hub_core::state::Fleet, source: &str, submitted: Option<&str>) -> Option<&'a str> {
     let rewind = fleet.sources.get(source)?.rewind.as_ref()?;
-    let is_pending = rewind.approved && given != Some(&rewind.commit);
+    let is_pending = rewind.approved && submitted != Some(&rewind.commit);
     is_pending.then_some(rewind.commit.as_str())
 }
 
-impl Follower {
-    async fn look(&mut self) -> Result<(), String> {
+impl Poller {
+    async fn poll(&mut self) -> Result<(), String> {
         let state = self.hub.state();
         let accepted = state
             .fleet()
@@ -203,15 +205,15 @@ impl Follower {
         match self.fetch(accepted.clone()).await {
             Ok(fetched) => {
                 self.hub.metrics.fetches.inc();
-                let result = self.arrived(fetched.commit, accepted.clone()).await;
+                let result = self.on_fetched(fetched.commit, accepted.clone()).await;
                 if result.is_err() {
-                    self.go_on_without(accepted).await;
+                    self.submit_accepted(accepted).await;
                 }
                 result
             }
             Err(reason) => {
                 self.hub.metrics.fetches_failed.inc();
-                self.go_on_without(accepted).await;
+                self.submit_accepted(accepted).await;
                 Err(reason)
             }
         }
@@ -227,21 +229,21 @@ impl Follower {
             accepted,
         };
         // The root bypasses the limiter, so that hanging sources cannot block the commit that fixes them.
-        let _room = match self.spec.name == ROOT {
+        let _permit = match self.spec.name == ROOT_SOURCE {
             true => None,
-            false => self.hub.fetches.enter(&hub_git::host(&self.spec.url)).await,
+            false => self.hub.fetches.acquire(&hub_git::host(&self.spec.url)).await,
         };
         let fetched = self.fetcher.fetch(&source).await;
         // A mirror error is a fault of this machine, and another replica may be able to take over.
-        self.hub.bodies.note_disk("mirrors", !matches!(fetched, Err(hub_git::FetchError::Mirror { .. })));
+        self.hub.bodies.record_disk_write("mirrors", !matches!(fetched, Err(hub_git::FetchError::Mirror { .. })));
         fetched.map_err(|error| error.to_string())
     }
 
-    async fn arrived(&mut self, commit: String, accepted: Option<String>) -> Result<(), String> {
+    async fn on_fetched(&mut self, commit: String, accepted: Option<String>) -> Result<(), String> {
         if accepted.as_ref() == Some(&commit) {
-            self.came_back(&commit).await?;
+            self.clear_rewind(&commit).await?;
         }
-        if self.given.as_ref() == Some(&commit) {
+        if self.submitted.as_ref() == Some(&commit) {
             return Ok(());
         }
         info!(source = self.spec.name, %commit, "fetched a new commit");
@@ -254,7 +256,7 @@ impl Follower {
                 warn!(source = self.spec.name, %commit, %accepted, reason, "the source's history was rewritten; following it because of onRewind");
             }
         }
-        self.give(commit).await
+        self.submit(commit).await
     }
 
     /// Why a commit counts as a rewind, if it does. Unknown ancestry counts too, so that it is neither accepted
@@ -269,7 +271,7 @@ impl Follower {
     }
 
     /// Clears a pending rewind when the source returns to the accepted commit.
-    async fn came_back(&self, commit: &str) -> Result<(), String> {
+    async fn clear_rewind(&self, commit: &str) -> Result<(), String> {
         let state = self.hub.state();
         if state.fleet().sources.get(&self.spec.name).is_none_or(|source| source.rewind.is_none()) {
             return Ok(());
@@ -280,7 +282,7 @@ impl Follower {
     }
 
     fn is_approved(&self, commit: &str) -> bool {
-        approved(self.hub.state().fleet(), &self.spec.name, self.given.as_deref()) == Some(commit)
+        approved(self.hub.state().fleet(), &self.spec.name, self.submitted.as_deref()) == Some(commit)
     }
 
     /// Records a rewind, which then waits for an operator's approval.
@@ -293,62 +295,62 @@ impl Follower {
             let command = Command::Rewind { source: self.spec.name.clone(), commit };
             self.hub.leader.command(command).await.map_err(|refused| refused.to_string())?;
         }
-        self.go_on_without(Some(accepted)).await;
+        self.submit_accepted(Some(accepted)).await;
         Ok(())
     }
 
     /// Submits the accepted commit if none has been submitted, so that clusters that join still get goals.
-    async fn go_on_without(&mut self, accepted: Option<String>) {
-        let Some(commit) = accepted.filter(|_| self.given.is_none()) else { return };
-        if let Err(reason) = self.give(commit).await {
+    async fn submit_accepted(&mut self, accepted: Option<String>) {
+        let Some(commit) = accepted.filter(|_| self.submitted.is_none()) else { return };
+        if let Err(reason) = self.submit(commit).await {
             warn!(source = self.spec.name, reason, "cannot read the accepted commit");
         }
     }
 
-    async fn give(&mut self, commit: String) -> Result<(), String> {
+    async fn submit(&mut self, commit: String) -> Result<(), String> {
         let prepared = self.preparer.prepare(&commit).await?;
-        let in_flight = self.preparer.under_way();
+        let in_flight = self.preparer.in_flight();
         info!(source = self.spec.name, %commit, under_way = in_flight, "prepared a commit");
         self.hub.leader.prepared(prepared).await.map_err(|refused| refused.to_string())?;
-        self.given = Some(commit);
+        self.submitted = Some(commit);
         Ok(())
     }
 
-    async fn try_again(&mut self) -> Result<(), String> {
-        let again = self.preparer.again().await;
-        self.hand_over(again).await
+    async fn retry(&mut self) -> Result<(), String> {
+        let again = self.preparer.retry_due().await;
+        self.submit_update(again).await
     }
 
     /// Renders `missing` for the current commit, and collects renderings that finished late.
-    async fn give_more(&mut self, missing: &[RenderInput]) -> Result<(), String> {
+    async fn submit_more(&mut self, missing: &[RenderInput]) -> Result<(), String> {
         let more = self.preparer.prepare_more(missing).await;
-        self.hand_over(more).await
+        self.submit_update(more).await
     }
 
     /// Submits an updated version of the current commit.
-    async fn hand_over(&mut self, more: Result<Option<Arc<Prepared>>, String>) -> Result<(), String> {
+    async fn submit_update(&mut self, more: Result<Option<Arc<PreparedCommit>>, String>) -> Result<(), String> {
         match more {
             Ok(None) => {}
             Ok(Some(prepared)) => {
-                let (commit, in_flight) = (&prepared.commit, self.preparer.under_way());
+                let (commit, in_flight) = (&prepared.commit, self.preparer.in_flight());
                 info!(source = self.spec.name, %commit, under_way = in_flight, "rendered more bundles of a commit");
                 // This fails only if the hub is stopping.
                 drop(self.hub.leader.prepared(prepared).await);
             }
             Err(reason) => {
                 warn!(source = self.spec.name, reason, "cannot render the remaining bundles of the commit");
-                self.given = None;
+                self.submitted = None;
                 return Err(reason);
             }
         }
         Ok(())
     }
 
-    fn tell(&self, error: Option<&String>) {
+    fn record_status(&self, error: Option<&String>) {
         if let Some(reason) = error {
             warn!(source = self.spec.name, reason, "cannot update the source");
         }
-        self.hub.node.source(&self.spec.name, |state| match error {
+        self.hub.status.update_source(&self.spec.name, |state| match error {
             Some(reason) => state.error = Some(reason.clone()),
             None => {
                 state.error = None;

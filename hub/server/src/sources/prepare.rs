@@ -19,28 +19,28 @@ use hub_store::Kind;
 use proto_model::{Digest, limits};
 use tokio::task::spawn_blocking;
 
-use super::{Spec, panicked};
+use super::{SourceConfig, panicked};
 use crate::app::Hub;
-use crate::leader::{Prepared, assignable};
+use crate::leader::{PreparedCommit, assignable};
 use crate::rendering::batch::first_within;
-use crate::rendering::results::{Renders, sizes};
+use crate::rendering::results::{RenderResults, sizes};
 use crate::storage::body_cache::Bodies;
 
 /// Keeps caches and results from one commit of a source to the next.
 pub(super) struct Preparer {
     hub: Arc<Hub>,
-    spec: Spec,
+    spec: SourceConfig,
     mirror: PathBuf,
     /// The previous catalog. A defective declaration keeps its last valid form.
     last: Option<Arc<Catalog>>,
     cache: catalog::Cache,
-    renders: Renders,
+    results: RenderResults,
     /// The commit prepared last.
     head: Option<Head>,
 }
 
 struct Head {
-    prepared: Arc<Prepared>,
+    prepared: Arc<PreparedCommit>,
     /// Its file list, without content.
     snapshot: Snapshot,
     /// Its defects, except those from rendering.
@@ -50,9 +50,9 @@ struct Head {
 }
 
 impl Preparer {
-    pub(super) fn new(hub: Arc<Hub>, spec: Spec, mirror: PathBuf) -> Self {
-        let renders = Renders::new(Arc::clone(&hub), spec.name.clone(), mirror.clone());
-        Self { hub, spec, mirror, last: None, cache: catalog::Cache::default(), renders, head: None }
+    pub(super) fn new(hub: Arc<Hub>, spec: SourceConfig, mirror: PathBuf) -> Self {
+        let results = RenderResults::new(Arc::clone(&hub), spec.name.clone(), mirror.clone());
+        Self { hub, spec, mirror, last: None, cache: catalog::Cache::default(), results, head: None }
     }
 
     pub(super) fn mirror(&self) -> &Path {
@@ -61,7 +61,7 @@ impl Preparer {
 
     /// When the next failed rendering is due for a retry.
     pub(super) fn due(&self) -> Option<Instant> {
-        self.renders.due()
+        self.results.due()
     }
 
     pub(super) fn is_at(&self, commit: &str) -> bool {
@@ -69,20 +69,20 @@ impl Preparer {
     }
 
     /// The number of the commit's renderings that are still running.
-    pub(super) fn under_way(&self) -> usize {
-        self.head.iter().flat_map(|head| &head.inputs).filter(|(input, _)| self.renders.is_under_way(input)).count()
+    pub(super) fn in_flight(&self) -> usize {
+        self.head.iter().flat_map(|head| &head.inputs).filter(|(input, _)| self.results.is_in_flight(input)).count()
     }
 
     /// Resolves when there are finished renderings that have not been submitted.
-    pub(super) async fn came(&mut self) {
+    pub(super) async fn wait_for_results(&mut self) {
         match self.head {
-            Some(_) => self.renders.came().await,
+            Some(_) => self.results.wait_for_results().await,
             None => std::future::pending().await,
         }
     }
 
     /// Prepares a commit from the mirror. Its bodies are durable on return.
-    pub(super) async fn prepare(&mut self, commit: &str) -> Result<Arc<Prepared>, String> {
+    pub(super) async fn prepare(&mut self, commit: &str) -> Result<Arc<PreparedCommit>, String> {
         let state = self.hub.state();
         if self.last.is_none() {
             self.last = last_good(state.fleet(), &self.spec.name, &self.hub.bodies).map(Arc::new);
@@ -93,7 +93,7 @@ impl Preparer {
         let catalog = Arc::new(parsed.catalog);
         let wanted = self.wanted(&catalog, &mut snapshot).await?;
         // Each render batch loads the files it needs.
-        empty(&mut snapshot);
+        drop_content(&mut snapshot);
         let tools = self.tools().await?;
         let clusters = expected(state.fleet(), &catalog);
         let combinations = combinations(&catalog, &wanted.recipes, &clusters, &tools);
@@ -107,40 +107,41 @@ impl Preparer {
             .iter()
             .flat_map(|before| crate::rendering::instances::inputs(&combinations, &clusters, &before.renderings));
         current.extend(unchanged.map(|input| input.digest));
-        self.renders.only(&current, before.map(|before| &*before.notes));
-        let mut needed = named(&inputs);
+        self.results.switch_commit(&current, before.map(|before| &*before.notes));
+        let mut needed = digests_with_bundles(&inputs);
         let mut renderings = Renderings::default();
-        self.renders.render(inputs, &snapshot, before.map(|before| &before.renderings), &mut renderings).await?;
+        self.results.render(inputs, &snapshot, before.map(|before| &before.renderings), &mut renderings).await?;
         // For templates that finish later, the leader requests the per-cluster renderings.
         let instances = crate::rendering::instances::inputs(&combinations, &clusters, &renderings);
-        self.renders.also(&instances);
-        needed.extend(named(&instances));
-        self.renders.render(instances, &snapshot, before.map(|before| &before.renderings), &mut renderings).await?;
+        self.results.want_also(&instances);
+        needed.extend(digests_with_bundles(&instances));
+        self.results.render(instances, &snapshot, before.map(|before| &before.renderings), &mut renderings).await?;
         let mut defects = tree.defects;
         defects.extend(parsed.defects);
         defects.extend(wanted.defects.iter().cloned());
         self.last = Some(Arc::clone(&catalog));
         let (source, commit, wanted) = (self.spec.name.clone(), commit.to_owned(), Arc::new(wanted));
         let (kept, notes) = (defects.clone(), Vec::new());
-        let prepared = Prepared { source, commit, catalog, catalog_digest, wanted, renderings, tools, defects, notes };
-        Ok(self.keep(prepared, snapshot, kept, needed))
+        let prepared =
+            PreparedCommit { source, commit, catalog, catalog_digest, wanted, renderings, tools, defects, notes };
+        Ok(self.set_current(prepared, snapshot, kept, needed))
     }
 
     /// Retries the renderings that failed with a transient error.
-    pub(super) async fn again(&mut self) -> Result<Option<Arc<Prepared>>, String> {
+    pub(super) async fn retry_due(&mut self) -> Result<Option<Arc<PreparedCommit>>, String> {
         let result = self.try_due().await;
-        self.renders.put_off();
+        self.results.postpone();
         result
     }
 
-    async fn try_due(&mut self) -> Result<Option<Arc<Prepared>>, String> {
+    async fn try_due(&mut self) -> Result<Option<Arc<PreparedCommit>>, String> {
         let Some(head) = &self.head else { return Ok(None) };
         let (commit, tools) = (head.prepared.commit.clone(), head.prepared.tools.clone());
         if self.tools().await? != tools {
             // A tool's version changed, which changes every cache key.
             return self.prepare(&commit).await.map(Some);
         }
-        let due = self.renders.due_now();
+        let due = self.results.due_now();
         self.prepare_more(&due).await
     }
 
@@ -151,21 +152,24 @@ impl Preparer {
     }
 
     /// The current commit, extended by `missing` and by renderings that finished late.
-    pub(super) async fn prepare_more(&mut self, missing: &[RenderInput]) -> Result<Option<Arc<Prepared>>, String> {
+    pub(super) async fn prepare_more(
+        &mut self,
+        missing: &[RenderInput],
+    ) -> Result<Option<Arc<PreparedCommit>>, String> {
         let Some(Head { prepared: last, snapshot, defects, mut inputs }) = self.head.take() else { return Ok(None) };
-        let mut prepared = Prepared { defects: defects.clone(), ..Prepared::clone(&last) };
+        let mut prepared = PreparedCommit { defects: defects.clone(), ..PreparedCommit::clone(&last) };
         // Skip inputs whose files belong to a different commit.
         let known = |input: &RenderInput| {
             input.all_files().all(|file| snapshot.files.get(&file.path).is_some_and(|found| found.id == file.id))
         };
         let missing: Vec<RenderInput> = missing.iter().filter(|input| known(input)).cloned().collect();
-        self.renders.also(&missing);
-        inputs.extend(named(&missing));
+        self.results.want_also(&missing);
+        inputs.extend(digests_with_bundles(&missing));
         inputs.sort();
         inputs.dedup();
-        let rendered = self.renders.render(missing, &snapshot, Some(&last.renderings), &mut prepared.renderings).await;
+        let rendered = self.results.render(missing, &snapshot, Some(&last.renderings), &mut prepared.renderings).await;
         match rendered {
-            Ok(()) => Ok(Some(self.keep(prepared, snapshot, defects, inputs))),
+            Ok(()) => Ok(Some(self.set_current(prepared, snapshot, defects, inputs))),
             Err(reason) => {
                 self.head = Some(Head { prepared: last, snapshot, defects, inputs });
                 Err(reason)
@@ -174,37 +178,37 @@ impl Preparer {
     }
 
     /// Adds the rendering defects to `prepared` and makes it the current commit. `defects` are all the other defects.
-    fn keep(
+    fn set_current(
         &mut self,
-        mut prepared: Prepared,
+        mut prepared: PreparedCommit,
         snapshot: Snapshot,
         defects: Vec<Defect>,
         inputs: Vec<(Digest, String)>,
-    ) -> Arc<Prepared> {
-        prepared.defects.extend(self.renders.defects(&inputs));
-        prepared.defects.extend(self.late(&prepared.catalog, &inputs));
+    ) -> Arc<PreparedCommit> {
+        prepared.defects.extend(self.results.defects(&inputs));
+        prepared.defects.extend(self.still_rendering(&prepared.catalog, &inputs));
         prepared.defects.sort();
         prepared.defects.dedup();
-        prepared.notes = self.renders.notes(&inputs);
+        prepared.notes = self.results.notes(&inputs);
         let prepared = Arc::new(prepared);
         self.head = Some(Head { prepared: Arc::clone(&prepared), snapshot, defects, inputs });
         prepared
     }
 
     /// Defects that hold the bundles whose renderings are still running.
-    fn late(&self, catalog: &Catalog, inputs: &[(Digest, String)]) -> BTreeSet<Defect> {
-        let late = inputs.iter().filter(|(input, _)| self.renders.is_under_way(input));
+    fn still_rendering(&self, catalog: &Catalog, inputs: &[(Digest, String)]) -> BTreeSet<Defect> {
+        let still_rendering = inputs.iter().filter(|(input, _)| self.results.is_in_flight(input));
         let message = "is still being rendered";
         let defect =
             |bundle: &String| Some(catalog.bundles.get(bundle)?.defect("spec.render", message).holding(bundle));
-        late.filter_map(|(_, bundle)| defect(bundle)).collect()
+        still_rendering.filter_map(|(_, bundle)| defect(bundle)).collect()
     }
 
     async fn parse(&mut self, snapshot: Snapshot) -> Result<(Snapshot, catalog::Parsed), String> {
-        let (name, may, last) = (self.spec.name.clone(), self.spec.may.clone(), self.last.clone());
+        let (name, permissions, last) = (self.spec.name.clone(), self.spec.permissions.clone(), self.last.clone());
         let mut cache = std::mem::take(&mut self.cache);
         let parsing = spawn_blocking(move || {
-            let parsed = catalog::parse_within(&snapshot, &name, may.as_ref(), last.as_deref(), &mut cache);
+            let parsed = catalog::parse_within(&snapshot, &name, permissions.as_ref(), last.as_deref(), &mut cache);
             (snapshot, parsed, cache)
         });
         let (snapshot, parsed, cache) = parsing.await.map_err(|_| panicked("parsing"))?;
@@ -242,7 +246,7 @@ impl Preparer {
     /// Whether the root source is a local path, in which case its authors already have access to this machine.
     fn is_local(&self) -> bool {
         let state = self.hub.state();
-        state.fleet().sources.get(super::ROOT).is_some_and(|root| super::is_local(&root.url))
+        state.fleet().sources.get(super::ROOT_SOURCE).is_some_and(|root| super::is_local(&root.url))
     }
 
     async fn fill(&self, snapshot: &mut Snapshot, paths: &BTreeSet<String>) -> Result<(), String> {
@@ -266,7 +270,7 @@ impl Preparer {
     }
 }
 
-fn empty(snapshot: &mut Snapshot) {
+fn drop_content(snapshot: &mut Snapshot) {
     for file in snapshot.files.values_mut() {
         file.bytes = None;
     }
@@ -306,11 +310,11 @@ fn combinations(
     recipes.iter().filter_map(of_one).flatten().filter(|one| is_complete(&one.input)).collect()
 }
 
-fn named(inputs: &[RenderInput]) -> Vec<(Digest, String)> {
+fn digests_with_bundles(inputs: &[RenderInput]) -> Vec<(Digest, String)> {
     inputs.iter().map(|input| (input.digest, input.bundle.clone())).collect()
 }
 
-fn last_good(fleet: &Fleet, source: &str, bodies: &Bodies) -> Option<Catalog> {
+fn last_good(fleet: &Fleet, source: &str, bodies: &BodyCache) -> Option<Catalog> {
     let head = fleet.sources.get(source)?.head.as_ref()?;
     Catalog::decode(&bodies.get(&head.catalog)?).ok()
 }

@@ -15,15 +15,15 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{error, warn};
 
-use super::{Places, ROOT, Spec, follow, supervisor};
+use super::{ROOT_SOURCE, SourceConfig, SourceDirs, follow, supervisor};
 use crate::app::{Hub, stopping};
 use crate::args::Run;
 use crate::storage::data_dir::Dir;
 
 /// Starts the source tasks for each term as leader, until the hub stops.
 pub async fn lead(hub: Arc<Hub>, dir: Dir, args: Run, fetcher: Fetcher) {
-    let (mut terms, mut stop) = (hub.leader.leading(), hub.stop.clone());
-    let places = Places { mirrors: dir.sources(), credentials: args.credentials_dir.clone() };
+    let (mut terms, mut stop) = (hub.leader.terms(), hub.stop.clone());
+    let dirs = SourceDirs { mirrors: dir.sources(), credentials: args.credentials_dir.clone() };
     loop {
         tokio::select! {
             () = stopping(&mut stop) => return,
@@ -32,7 +32,7 @@ pub async fn lead(hub: Arc<Hub>, dir: Dir, args: Run, fetcher: Fetcher) {
         let term = *terms.borrow();
         let mut tasks = JoinSet::new();
         tasks.spawn(follow_root(Arc::clone(&hub), dir.clone(), args.clone(), fetcher.clone()));
-        tasks.spawn(manage(Arc::clone(&hub), places.clone(), fetcher.clone()));
+        tasks.spawn(manage(Arc::clone(&hub), dirs.clone(), fetcher.clone()));
         tokio::select! {
             () = stopping(&mut stop) => return,
             () = until(&mut terms, |now| *now != term) => {}
@@ -41,7 +41,7 @@ pub async fn lead(hub: Arc<Hub>, dir: Dir, args: Run, fetcher: Fetcher) {
         }
         // Anything they were about to submit belongs to the term that ended.
         tasks.shutdown().await;
-        hub.pokes.clear();
+        hub.triggers.clear();
     }
 }
 
@@ -63,7 +63,7 @@ async fn follow_root(hub: Arc<Hub>, dir: Dir, args: Run, fetcher: Fetcher) {
             }
             Err(reason) => {
                 error!("cannot follow the root source: {reason:#}");
-                hub.node.source(ROOT, |state| state.error = Some(format!("{reason:#}")));
+                hub.status.update_source(ROOT_SOURCE, |state| state.error = Some(format!("{reason:#}")));
                 tokio::time::sleep(retry_interval).await;
             }
         }
@@ -71,7 +71,7 @@ async fn follow_root(hub: Arc<Hub>, dir: Dir, args: Run, fetcher: Fetcher) {
 }
 
 /// Records the root source in the log and returns its configuration.
-async fn record(hub: &Arc<Hub>, dir: &Dir, args: &Run) -> anyhow::Result<Option<Spec>> {
+async fn record(hub: &Arc<Hub>, dir: &Dir, args: &Run) -> anyhow::Result<Option<SourceConfig>> {
     let Some(spec) = spec(hub.state().fleet(), dir, args)? else { return Ok(None) };
     let command = Command::Source {
         source: spec.name.clone(),
@@ -84,8 +84,8 @@ async fn record(hub: &Arc<Hub>, dir: &Dir, args: &Run) -> anyhow::Result<Option<
     Ok(Some(spec))
 }
 
-fn spec(fleet: &Fleet, dir: &Dir, args: &Run) -> anyhow::Result<Option<Spec>> {
-    let known = fleet.sources.get(ROOT);
+fn spec(fleet: &Fleet, dir: &Dir, args: &Run) -> anyhow::Result<Option<SourceConfig>> {
+    let known = fleet.sources.get(ROOT_SOURCE);
     let (url, reference, path) = match (&args.source, known) {
         (Some(url), _) => (absolute(url)?, args.reference.clone(), args.path.trim_matches('/').to_owned()),
         (None, Some(known)) => (known.url.clone(), known.reference.clone(), known.path.clone()),
@@ -94,8 +94,8 @@ fn spec(fleet: &Fleet, dir: &Dir, args: &Run) -> anyhow::Result<Option<Spec>> {
     check(fleet, &url, args)?;
     let named = args.credentials_dir.as_ref().zip(args.credentials.as_ref());
     let named = named.map(|(dir, name)| dir.join(name).join(hub_git::WEBHOOK));
-    Ok(Some(Spec {
-        name: ROOT.to_owned(),
+    Ok(Some(SourceConfig {
+        name: ROOT_SOURCE.to_owned(),
         url,
         reference,
         path,
@@ -106,7 +106,7 @@ fn spec(fleet: &Fleet, dir: &Dir, args: &Run) -> anyhow::Result<Option<Spec>> {
         poll: args.poll,
         hook_secret: args.hook_secret_file.clone().or(named),
         follows_rewinds: false,
-        may: None,
+        permissions: None,
         mirrors: dir.sources(),
     }))
 }
@@ -115,14 +115,14 @@ fn spec(fleet: &Fleet, dir: &Dir, args: &Run) -> anyhow::Result<Option<Spec>> {
 pub fn check_root(fleet: &Fleet, args: &Run) -> anyhow::Result<()> {
     match &args.source {
         Some(url) => check(fleet, &absolute(url)?, args),
-        None => fleet.sources.get(ROOT).map_or(Ok(()), |known| check(fleet, &known.url, args)),
+        None => fleet.sources.get(ROOT_SOURCE).map_or(Ok(()), |known| check(fleet, &known.url, args)),
     }
 }
 
 /// Rejects a disallowed URL, and signature verification that would be dropped by accident.
 fn check(fleet: &Fleet, url: &str, args: &Run) -> anyhow::Result<()> {
     check_url(url).map_err(|reason| anyhow::anyhow!("--source: {reason}"))?;
-    let was_verified = fleet.sources.get(ROOT).is_some_and(|known| known.verified);
+    let was_verified = fleet.sources.get(ROOT_SOURCE).is_some_and(|known| known.verified);
     anyhow::ensure!(
         args.verify_with.is_some() || args.unverified || !was_verified,
         "the previous start required signed commits; pass --verify-with again, or --unverified to stop \

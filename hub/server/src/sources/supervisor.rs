@@ -18,14 +18,14 @@ use proto_model::{Digest, limits};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tracing::{error, info, warn};
 
-use super::{ROOT, Spec, follow};
+use super::{ROOT_SOURCE, SourceConfig, follow};
 use crate::app::Hub;
-use crate::leader::Prepared;
+use crate::leader::PreparedCommit;
 use crate::storage::state_machine;
 
 /// Local directories that sources use.
 #[derive(Clone, Debug)]
-pub struct Places {
+pub struct SourceDirs {
     /// Contains the Git mirrors of all sources.
     pub mirrors: PathBuf,
     /// Contains one folder per set of credentials.
@@ -33,12 +33,12 @@ pub struct Places {
 }
 
 /// Reconciles the pollers with the declared sources until the hub stops.
-pub(super) async fn manage(hub: Arc<Hub>, places: Places, fetcher: Fetcher) {
+pub(super) async fn manage(hub: Arc<Hub>, dirs: SourceDirs, fetcher: Fetcher) {
     let (mut stop, mut applied) = (hub.stop.clone(), hub.applied.clone());
     let retry_interval = Duration::from_secs(limits::PLAN_AGAIN_SECS);
-    let mut manager = Manager {
+    let mut supervisor = Supervisor {
         hub,
-        places,
+        dirs,
         fetcher,
         catalog: None,
         declared: BTreeMap::new(),
@@ -47,8 +47,8 @@ pub(super) async fn manage(hub: Arc<Hub>, places: Places, fetcher: Fetcher) {
     };
     loop {
         applied.mark_unchanged();
-        let seen = Seen::of(manager.hub.state().fleet());
-        let succeeded = manager.look().await.unwrap_or_else(|reason| {
+        let before = RelevantState::of(supervisor.hub.state().fleet());
+        let succeeded = supervisor.reconcile().await.unwrap_or_else(|reason| {
             warn!(reason, "cannot read the declared sources; keeping the current ones");
             false
         });
@@ -57,12 +57,12 @@ pub(super) async fn manage(hub: Arc<Hub>, places: Places, fetcher: Fetcher) {
         let changed = async {
             match succeeded {
                 true => applied.changed().await.is_ok(),
-                false => applied.wait_for(|now| Seen::of(state_machine::fleet(now)) != seen).await.is_ok(),
+                false => applied.wait_for(|now| RelevantState::of(state_machine::fleet(now)) != before).await.is_ok(),
             }
         };
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
-            goes_on = changed => if !goes_on {
+            is_open = changed => if !is_open {
                 return;
             },
             // A missing body may have arrived, or the source limit may no longer be reached.
@@ -73,23 +73,23 @@ pub(super) async fn manage(hub: Arc<Hub>, places: Places, fetcher: Fetcher) {
 
 /// The part of Fleet that determines which sources can be started and stopped.
 #[derive(PartialEq)]
-struct Seen {
+struct RelevantState {
     catalog: Option<Digest>,
     /// Each source, and whether it still has bundles.
     sources: Vec<(String, bool)>,
 }
 
-impl Seen {
+impl RelevantState {
     fn of(fleet: &Fleet) -> Self {
-        let root = fleet.sources.get(ROOT).and_then(|root| root.head.as_ref());
+        let root = fleet.sources.get(ROOT_SOURCE).and_then(|root| root.head.as_ref());
         let sources = fleet.sources.keys().map(|name| (name.clone(), has_bundles(fleet, name))).collect();
         Self { catalog: root.map(|head| head.catalog), sources }
     }
 }
 
-struct Manager {
+struct Supervisor {
     hub: Arc<Hub>,
-    places: Places,
+    dirs: SourceDirs,
     fetcher: Fetcher,
     /// Digest of the root catalog from which `declared` was read.
     catalog: Option<Digest>,
@@ -100,7 +100,7 @@ struct Manager {
 }
 
 struct Running {
-    spec: Spec,
+    spec: SourceConfig,
     /// `None` if the declaration was refused.
     task: Option<JoinHandle<()>>,
 }
@@ -116,9 +116,9 @@ impl Drop for Running {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
     /// Start or restart its poller.
-    Follow(Box<Spec>),
+    Follow(Box<SourceConfig>),
     /// The declaration is not allowed, with the reason.
-    Refuse(Box<Spec>, &'static str),
+    Refuse(Box<SourceConfig>, &'static str),
     /// It is no longer declared: remove its bundles, subject to the deletion guard.
     Retire(String),
     /// Its last bundle is gone: remove it from Fleet.
@@ -135,15 +135,20 @@ impl Step {
 }
 
 /// The steps needed to match the declarations; empty if they already match.
-fn steps(fleet: &Fleet, wanted: &[Spec], running: &BTreeMap<String, &Spec>, retired: &BTreeSet<String>) -> Vec<Step> {
-    let root_is_local = fleet.sources.get(ROOT).is_some_and(|root| super::is_local(&root.url));
+fn steps(
+    fleet: &Fleet,
+    wanted: &[SourceConfig],
+    running: &BTreeMap<String, &SourceConfig>,
+    retired: &BTreeSet<String>,
+) -> Vec<Step> {
+    let root_is_local = fleet.sources.get(ROOT_SOURCE).is_some_and(|root| super::is_local(&root.url));
     let changed = wanted.iter().filter(|spec| running.get(&spec.name) != Some(spec));
     let started = changed.map(|spec| match refusal(spec, root_is_local) {
         Some(reason) => Step::Refuse(Box::new(spec.clone()), reason),
         None => Step::Follow(Box::new(spec.clone())),
     });
     let mut steps = Vec::new();
-    let is_wanted = |name: &String| name == ROOT || wanted.iter().any(|spec| spec.name == *name);
+    let is_wanted = |name: &String| name == ROOT_SOURCE || wanted.iter().any(|spec| spec.name == *name);
     for name in fleet.sources.keys().filter(|name| !is_wanted(name)) {
         if !retired.contains(name) {
             steps.push(Step::Retire(name.clone()));
@@ -156,7 +161,7 @@ fn steps(fleet: &Fleet, wanted: &[Spec], running: &BTreeMap<String, &Spec>, reti
     steps
 }
 
-fn refusal(spec: &Spec, root_is_local: bool) -> Option<&'static str> {
+fn refusal(spec: &SourceConfig, root_is_local: bool) -> Option<&'static str> {
     if spec.is_local() && !root_is_local {
         return Some("a local path is allowed only if the root source is also a local path; use a URL");
     }
@@ -168,12 +173,12 @@ fn has_bundles(fleet: &Fleet, source: &str) -> bool {
     fleet.bundles.range(prefix.clone()..).next().is_some_and(|(name, _)| name.starts_with(&prefix))
 }
 
-impl Manager {
+impl Supervisor {
     /// Returns whether every step succeeded.
-    async fn look(&mut self) -> Result<bool, String> {
+    async fn reconcile(&mut self) -> Result<bool, String> {
         let state = self.hub.state();
         // Until the root has been read, its declarations are unknown, so nothing is stopped.
-        let root = state.fleet().sources.get(ROOT).and_then(|root| root.head.as_ref());
+        let root = state.fleet().sources.get(ROOT_SOURCE).and_then(|root| root.head.as_ref());
         let Some(digest) = root.map(|head| head.catalog) else { return Ok(true) };
         if self.catalog != Some(digest) {
             self.declared = self.read(digest).await?;
@@ -186,10 +191,10 @@ impl Manager {
             }
             !ended
         });
-        let wanted: Vec<Spec> = self.declared.iter().map(|(name, spec)| self.places.spec(name, spec)).collect();
+        let wanted: Vec<SourceConfig> = self.declared.iter().map(|(name, spec)| self.dirs.spec(name, spec)).collect();
         let running = self.running.iter().map(|(name, one)| (name.clone(), &one.spec)).collect();
-        self.hub.node.keep_sources(|name| {
-            name == ROOT || self.declared.contains_key(name) || state.fleet().sources.contains_key(name)
+        self.hub.status.retain_sources(|name| {
+            name == ROOT_SOURCE || self.declared.contains_key(name) || state.fleet().sources.contains_key(name)
         });
         let mut succeeded = true;
         for step in steps(state.fleet(), &wanted, &running, &self.retired) {
@@ -197,7 +202,7 @@ impl Manager {
             if let Err(reason) = self.take(step, state.fleet()).await {
                 // Continue with the other sources; this one is retried later.
                 warn!(source = name, reason, "cannot start or stop a declared source");
-                self.hub.node.source(&name, |state| state.error = Some(reason));
+                self.hub.status.update_source(&name, |state| state.error = Some(reason));
                 succeeded = false;
             }
         }
@@ -226,9 +231,9 @@ impl Manager {
 
     /// Records a source's location in the log. If it moved, content from the old location must not be published any
     /// more.
-    async fn record(&mut self, spec: &Spec) -> Result<(), String> {
+    async fn record(&mut self, spec: &SourceConfig) -> Result<(), String> {
         self.end(&spec.name).await;
-        self.hub.pokes.end(&spec.name);
+        self.hub.triggers.end(&spec.name);
         self.retired.remove(&spec.name);
         let state = self.hub.state();
         let known = state.fleet().sources.get(&spec.name);
@@ -265,10 +270,10 @@ impl Manager {
         }
     }
 
-    async fn follow(&mut self, spec: Spec) -> Result<(), String> {
+    async fn follow(&mut self, spec: SourceConfig) -> Result<(), String> {
         self.record(&spec).await?;
         info!(source = spec.name, url = spec.url, "following a source");
-        self.hub.node.source(&spec.name, |state| state.error = None);
+        self.hub.status.update_source(&spec.name, |state| state.error = None);
         let mirror = spec.mirror();
         let (name, mirrors) = (spec.name.clone(), spec.mirrors.clone());
         let _ = spawn_blocking(move || remove_mirrors(&mirrors, &name, Some(&mirror))).await;
@@ -277,9 +282,9 @@ impl Manager {
         Ok(())
     }
 
-    async fn refuse(&mut self, spec: Spec, reason: &'static str) -> Result<(), String> {
+    async fn refuse(&mut self, spec: SourceConfig, reason: &'static str) -> Result<(), String> {
         self.record(&spec).await?;
-        self.hub.node.source(&spec.name, |state| state.error = Some(reason.to_owned()));
+        self.hub.status.update_source(&spec.name, |state| state.error = Some(reason.to_owned()));
         self.running.insert(spec.name.clone(), Running { spec, task: None });
         Ok(())
     }
@@ -287,29 +292,30 @@ impl Manager {
     /// Publishes an empty catalog for the source. The deletion guard decides whether its bundles are removed.
     async fn retire(&mut self, name: &str, fleet: &Fleet) -> Result<(), String> {
         self.end(name).await;
-        self.hub.pokes.end(name);
+        self.hub.triggers.end(name);
         info!(source = name, "the source is no longer declared; removing its bundles, subject to the deletion guard");
-        let reason =
-            format!("removed: {ROOT} no longer declares this source; it is listed until its last bundle is deleted");
-        self.hub.node.source(name, |state| state.error = Some(reason));
+        let reason = format!(
+            "removed: {ROOT_SOURCE} no longer declares this source; it is listed until its last bundle is deleted"
+        );
+        self.hub.status.update_source(name, |state| state.error = Some(reason));
         let head = fleet.sources.get(name).and_then(|source| source.head.as_ref());
         let commit = head.map(|head| head.commit.clone()).unwrap_or_default();
         if has_bundles(fleet, name) {
-            let prepared = self.nothing(name, commit).await?;
+            let prepared = self.empty_commit(name, commit).await?;
             self.hub.leader.prepared(Arc::new(prepared)).await.map_err(|refused| refused.to_string())?;
         }
         self.retired.insert(name.to_owned());
         Ok(())
     }
 
-    async fn nothing(&self, name: &str, commit: String) -> Result<Prepared, String> {
+    async fn empty_commit(&self, name: &str, commit: String) -> Result<PreparedCommit, String> {
         let catalog = Catalog::default();
         let body = catalog.encode();
         let catalog_digest = Digest::of(&body);
         let bodies = Arc::clone(&self.hub.bodies);
         let put = spawn_blocking(move || bodies.put(&[(catalog_digest, Kind::Catalog, &body)]));
         put.await.map_err(|_| "storing a catalog panicked".to_owned())?.map_err(|error| error.to_string())?;
-        Ok(Prepared {
+        Ok(PreparedCommit {
             source: name.to_owned(),
             commit,
             catalog: Arc::new(catalog),
@@ -326,19 +332,19 @@ impl Manager {
         self.hub.leader.forget(name).await;
         let command = Command::Forget { source: name.to_owned() };
         self.hub.leader.command(command).await.map_err(|refused| refused.to_string())?;
-        self.hub.node.forget_source(name);
+        self.hub.status.forget_source(name);
         self.retired.remove(name);
         info!(source = name, "removed the source after its last bundle was deleted");
-        let (name, mirrors) = (name.to_owned(), self.places.mirrors.clone());
+        let (name, mirrors) = (name.to_owned(), self.dirs.mirrors.clone());
         let _ = spawn_blocking(move || remove_mirrors(&mirrors, &name, None)).await;
         Ok(())
     }
 }
 
-impl Places {
-    fn spec(&self, name: &str, declared: &SourceSpec) -> Spec {
+impl SourceDirs {
+    fn spec(&self, name: &str, declared: &SourceSpec) -> SourceConfig {
         let folder = self.credentials.as_ref().zip(declared.credentials.as_ref()).map(|(dir, name)| dir.join(name));
-        Spec {
+        SourceConfig {
             name: name.to_owned(),
             url: declared.url.clone(),
             reference: declared.reference.clone(),
@@ -350,7 +356,7 @@ impl Places {
             poll: declared.poll.map(|poll| Duration::from_secs(poll.secs)),
             follows_rewinds: declared.on_rewind == OnRewind::Follow,
             signers: (declared.verify == Verify::Required).then(|| Signers::Keys(declared.keys.clone())),
-            may: Some(declared.may.clone()),
+            permissions: Some(declared.may.clone()),
             mirrors: self.mirrors.clone(),
         }
     }
@@ -377,33 +383,33 @@ fn remove_mirrors(mirrors: &std::path::Path, name: &str, keep: Option<&std::path
 mod tests {
     use super::*;
 
-    fn spec(name: &str, url: &str) -> Spec {
+    fn spec(name: &str, url: &str) -> SourceConfig {
         let declared: SourceSpec = serde_json::from_value(serde_json::json!({"url": url})).unwrap();
-        Places { mirrors: "/mirrors".into(), credentials: Some("/credentials".into()) }.spec(name, &declared)
+        SourceDirs { mirrors: "/mirrors".into(), credentials: Some("/credentials".into()) }.spec(name, &declared)
     }
 
     fn fleet(root: &str, others: &[&str], bundles: &[&str]) -> Fleet {
         let mut fleet = Fleet::new("h");
         let source = |url: &str| hub_core::state::Source { url: url.into(), ..Default::default() };
-        fleet.sources.insert(ROOT.into(), source(root));
+        fleet.sources.insert(ROOT_SOURCE.into(), source(root));
         others.iter().for_each(|name| drop(fleet.sources.insert((*name).into(), source("https://h/x"))));
         bundles.iter().for_each(|name| drop(fleet.bundles.insert((*name).into(), Arc::default())));
         fleet
     }
 
-    const NONE: BTreeMap<String, &Spec> = BTreeMap::new();
+    const NONE: BTreeMap<String, &SourceConfig> = BTreeMap::new();
 
     #[test]
     fn starts_declared_sources_and_restarts_changed_ones() {
         let fleet = fleet("https://h/root", &[], &[]);
         let (a, b) = (spec("a", "https://h/a"), spec("b", "https://h/b"));
         let wanted = [a.clone(), b.clone()];
-        let follow = |spec: &Spec| Step::Follow(Box::new(spec.clone()));
+        let follow = |spec: &SourceConfig| Step::Follow(Box::new(spec.clone()));
         assert_eq!(steps(&fleet, &wanted, &NONE, &BTreeSet::new()), [follow(&a), follow(&b)]);
         let moved = spec("b", "https://h/c");
         let running = BTreeMap::from([("a".to_owned(), &a), ("b".to_owned(), &moved)]);
         assert_eq!(steps(&fleet, &wanted, &running, &BTreeSet::new()), [follow(&b)]);
-        let restricted = Spec { may: None, ..b.clone() };
+        let restricted = SourceConfig { permissions: None, ..b.clone() };
         let running = BTreeMap::from([("a".to_owned(), &a), ("b".to_owned(), &restricted)]);
         assert_eq!(steps(&fleet, &wanted, &running, &BTreeSet::new()), [follow(&b)], "its permissions changed");
     }
@@ -424,8 +430,8 @@ mod tests {
         let a = spec("a", "/srv/a");
         let refused = steps(&fleet("https://h/root", &[], &[]), std::slice::from_ref(&a), &NONE, &BTreeSet::new());
         assert!(matches!(refused.as_slice(), [Step::Refuse(..)]), "{refused:?}");
-        let followed = steps(&fleet("/srv/root", &[], &[]), std::slice::from_ref(&a), &NONE, &BTreeSet::new());
-        assert_eq!(followed, [Step::Follow(Box::new(a))]);
+        let trigger = steps(&fleet("/srv/root", &[], &[]), std::slice::from_ref(&a), &NONE, &BTreeSet::new());
+        assert_eq!(trigger, [Step::Follow(Box::new(a))]);
     }
 
     #[test]

@@ -7,60 +7,60 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::Notify;
 
-use super::Spec;
+use super::SourceConfig;
 
 /// The webhook settings and wake-up signal of one poller.
 #[derive(Debug)]
-pub struct Followed {
+pub struct Trigger {
     pub name: String,
     pub url: String,
     pub reference: String,
     /// File containing the webhook secrets.
     pub hook_secret: Option<PathBuf>,
     /// Whether the last read of that file failed.
-    told: AtomicBool,
+    secret_unreadable: AtomicBool,
     /// Stores at most one permit, so repeated triggers cause one fetch.
     due: Notify,
 }
 
-impl Followed {
+impl Trigger {
     /// Records whether the secret file is readable. Returns whether that changed.
-    pub fn found(&self, readable: bool) -> bool {
-        self.told.swap(!readable, Ordering::Relaxed) == readable
+    pub fn set_secret_readable(&self, readable: bool) -> bool {
+        self.secret_unreadable.swap(!readable, Ordering::Relaxed) == readable
     }
 
-    pub fn poke(&self) {
+    pub fn fire(&self) {
         self.due.notify_one();
     }
 
-    pub(super) async fn poked(&self) {
+    pub(super) async fn fired(&self) {
         self.due.notified().await;
     }
 }
 
 /// The triggers of all running pollers.
 #[derive(Debug, Default)]
-pub struct Pokes {
-    sources: Mutex<BTreeMap<String, Arc<Followed>>>,
+pub struct Triggers {
+    sources: Mutex<BTreeMap<String, Arc<Trigger>>>,
 }
 
-impl Pokes {
+impl Triggers {
     #[must_use]
-    pub fn all(&self) -> Vec<Arc<Followed>> {
+    pub fn all(&self) -> Vec<Arc<Trigger>> {
         self.lock().values().cloned().collect()
     }
 
-    pub(super) fn begin(&self, spec: &Spec) -> Arc<Followed> {
-        let followed = Arc::new(Followed {
+    pub(super) fn begin(&self, spec: &SourceConfig) -> Arc<Trigger> {
+        let trigger = Arc::new(Trigger {
             name: spec.name.clone(),
             url: spec.url.clone(),
             reference: spec.reference.clone(),
             hook_secret: spec.hook_secret.clone(),
-            told: AtomicBool::new(false),
+            secret_unreadable: AtomicBool::new(false),
             due: Notify::new(),
         });
-        self.lock().insert(spec.name.clone(), Arc::clone(&followed));
-        followed
+        self.lock().insert(spec.name.clone(), Arc::clone(&trigger));
+        trigger
     }
 
     pub(super) fn end(&self, source: &str) {
@@ -71,7 +71,7 @@ impl Pokes {
         self.lock().clear();
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Arc<Followed>>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Arc<Trigger>>> {
         self.sources.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

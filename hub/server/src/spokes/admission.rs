@@ -17,16 +17,16 @@ pub(super) async fn admitted(hub: &Hub, cluster: &str, peer: &Peer, hello: &Hell
     let known = match admission::standing(state.fleet(), cluster, peer.key) {
         Ok(known) => known,
         // A follower may not have applied a recent enrollment yet, so only the leader refuses.
-        Err(_) if !hub.replicas.leads() => return Err(End::Elsewhere),
+        Err(_) if !hub.replicas.leads() => return Err(End::Redirect),
         Err(refusal) => return Err(End::Refused(refusal)),
     };
-    let confirmed = hub.node.confirmed(cluster, known.incarnation);
+    let confirmed = hub.status.confirmed(cluster, known.incarnation);
     let mac = &hub.identity.mac;
     match admission::admit(state.fleet(), known, cluster, hello, mac, confirmed) {
         Ok(admitted) => Ok(admitted),
         Err(Denied::Refused(reason)) => Err(End::Refused(reason)),
         // A follower may just be lagging; the leader is not.
-        Err(Denied::Ahead) if !hub.replicas.leads() => Err(End::Elsewhere),
+        Err(Denied::Ahead) if !hub.replicas.leads() => Err(End::Redirect),
         Err(Denied::Ahead) => {
             error!(
                 cluster,

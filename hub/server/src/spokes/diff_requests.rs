@@ -12,47 +12,48 @@ use tokio::sync::oneshot;
 pub(super) type Outcome = Result<Arc<BundleDiff>, String>;
 
 #[derive(Debug, Default)]
-pub struct Asks {
+pub struct DiffRequests {
     state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     last_id: u64,
-    under_way: Option<(u64, Instant, Ask)>,
-    waiting: VecDeque<Ask>,
+    in_flight: Option<(u64, Instant, DiffRequest)>,
+    waiting: VecDeque<DiffRequest>,
 }
 
 #[derive(Debug)]
-struct Ask {
+struct DiffRequest {
     bundle: String,
-    askers: Vec<oneshot::Sender<Outcome>>,
+    waiters: Vec<oneshot::Sender<Outcome>>,
 }
 
-impl Ask {
+impl DiffRequest {
     fn is_wanted(&self) -> bool {
-        self.askers.iter().any(|asker| !asker.is_closed())
+        self.waiters.iter().any(|waiter| !waiter.is_closed())
     }
 }
 
-impl Asks {
+impl DiffRequests {
     /// Queues a request; the caller must then wake the stream. `None` if the queue is full.
     #[must_use]
-    pub fn ask(&self, bundle: &str) -> Option<oneshot::Receiver<Outcome>> {
-        let (asker, answer) = oneshot::channel();
+    pub fn request(&self, bundle: &str) -> Option<oneshot::Receiver<Outcome>> {
+        let (waiter, answer) = oneshot::channel();
         let mut state = self.lock();
-        state.waiting.retain(Ask::is_wanted);
-        let under_way = state.under_way.as_mut().map(|(_, _, ask)| ask).filter(|ask| ask.bundle == bundle);
-        if let Some(ask) = under_way {
-            return ask.join(asker).then_some(answer);
+        state.waiting.retain(DiffRequest::is_wanted);
+        let in_flight =
+            state.in_flight.as_mut().map(|(_, _, request)| request).filter(|request| request.bundle == bundle);
+        if let Some(request) = in_flight {
+            return request.join(waiter).then_some(answer);
         }
-        if let Some(ask) = state.waiting.iter_mut().find(|ask| ask.bundle == bundle) {
-            return ask.join(asker).then_some(answer);
+        if let Some(request) = state.waiting.iter_mut().find(|request| request.bundle == bundle) {
+            return request.join(waiter).then_some(answer);
         }
         if state.waiting.len() >= limits::ASKS_PER_CLUSTER_MAX {
             return None;
         }
-        state.waiting.push_back(Ask { bundle: bundle.to_owned(), askers: vec![asker] });
+        state.waiting.push_back(DiffRequest { bundle: bundle.to_owned(), waiters: vec![waiter] });
         Some(answer)
     }
 
@@ -60,38 +61,38 @@ impl Asks {
     pub(crate) fn next(&self, now: Instant) -> Option<(u64, String)> {
         let mut state = self.lock();
         let timeout = Duration::from_secs(limits::ASK_SECS_MAX);
-        if state.under_way.as_ref().is_some_and(|(_, since, _)| now.duration_since(*since) < timeout) {
+        if state.in_flight.as_ref().is_some_and(|(_, since, _)| now.duration_since(*since) < timeout) {
             return None;
         }
-        state.under_way = None;
-        let ask = loop {
-            let ask = state.waiting.pop_front()?;
-            if ask.is_wanted() {
-                break ask;
+        state.in_flight = None;
+        let request = loop {
+            let request = state.waiting.pop_front()?;
+            if request.is_wanted() {
+                break request;
             }
         };
         state.last_id += 1;
-        let (id, bundle) = (state.last_id, ask.bundle.clone());
-        state.under_way = Some((id, now, ask));
+        let (id, bundle) = (state.last_id, request.bundle.clone());
+        state.in_flight = Some((id, now, request));
         Some((id, bundle))
     }
 
     /// Delivers the spoke's response. One that does not match the request in flight is ignored.
-    pub(crate) fn answered(&self, answer: Answer) {
+    pub(crate) fn respond(&self, answer: Answer) {
         let mut state = self.lock();
-        let Some((_, _, ask)) = state.under_way.take_if(|(id, _, _)| *id == answer.id) else { return };
+        let Some((_, _, request)) = state.in_flight.take_if(|(id, _, _)| *id == answer.id) else { return };
         drop(state);
         let outcome = answer.outcome.map(Arc::new);
-        for asker in ask.askers {
+        for waiter in request.waiters {
             // The caller may have given up.
-            let _ = asker.send(outcome.clone());
+            let _ = waiter.send(outcome.clone());
         }
     }
 
     /// Fails all pending requests by dropping their senders.
     pub(crate) fn close(&self) {
         let mut state = self.lock();
-        state.under_way = None;
+        state.in_flight = None;
         state.waiting.clear();
     }
 
@@ -100,12 +101,12 @@ impl Asks {
     }
 }
 
-impl Ask {
-    fn join(&mut self, asker: oneshot::Sender<Outcome>) -> bool {
-        self.askers.retain(|asker| !asker.is_closed());
-        let has_capacity = self.askers.len() < limits::ASKERS_MAX;
+impl DiffRequest {
+    fn join(&mut self, waiter: oneshot::Sender<Outcome>) -> bool {
+        self.waiters.retain(|waiter| !waiter.is_closed());
+        let has_capacity = self.waiters.len() < limits::ASKERS_MAX;
         if has_capacity {
-            self.askers.push(asker);
+            self.waiters.push(waiter);
         }
         has_capacity
     }
@@ -123,15 +124,15 @@ mod tests {
 
     #[test]
     fn sends_one_request_at_a_time_and_shares_responses() {
-        let (asks, now) = (Asks::default(), Instant::now());
-        let mut first = asks.ask("main/a").unwrap();
-        let mut second = asks.ask("main/b").unwrap();
+        let (asks, now) = (DiffRequests::default(), Instant::now());
+        let mut first = asks.request("main/a").unwrap();
+        let mut second = asks.request("main/b").unwrap();
         assert_eq!(asks.next(now), Some((1, "main/a".into())));
-        let mut third = asks.ask("main/a").unwrap();
+        let mut third = asks.request("main/a").unwrap();
         assert_eq!(asks.next(now), None);
-        asks.answered(answer(9, 9));
+        asks.respond(answer(9, 9));
         assert!(first.try_recv().is_err(), "the response is for another request");
-        asks.answered(answer(1, 3));
+        asks.respond(answer(1, 3));
         for one in [&mut first, &mut third] {
             assert_eq!(one.try_recv().unwrap().unwrap().same, 3);
         }
@@ -142,10 +143,10 @@ mod tests {
 
     #[test]
     fn skips_timed_out_and_abandoned_requests() {
-        let (asks, now) = (Asks::default(), Instant::now());
-        let _slow = asks.ask("main/a").unwrap();
-        drop(asks.ask("main/b"));
-        let _last = asks.ask("main/c").unwrap();
+        let (asks, now) = (DiffRequests::default(), Instant::now());
+        let _slow = asks.request("main/a").unwrap();
+        drop(asks.request("main/b"));
+        let _last = asks.request("main/c").unwrap();
         assert_eq!(asks.next(now), Some((1, "main/a".into())));
         let later = now + Duration::from_secs(limits::ASK_SECS_MAX);
         assert_eq!(asks.next(later), Some((2, "main/c".into())));
@@ -153,12 +154,13 @@ mod tests {
 
     #[test]
     fn queue_is_bounded() {
-        let asks = Asks::default();
-        let kept: Vec<_> = (0..limits::ASKS_PER_CLUSTER_MAX).map(|n| asks.ask(&format!("main/{n}")).unwrap()).collect();
-        assert!(asks.ask("main/one-more").is_none());
-        let joined: Vec<_> = (1..limits::ASKERS_MAX).map(|_| asks.ask("main/0").unwrap()).collect();
-        assert!(asks.ask("main/0").is_none());
+        let asks = DiffRequests::default();
+        let kept: Vec<_> =
+            (0..limits::ASKS_PER_CLUSTER_MAX).map(|n| asks.request(&format!("main/{n}")).unwrap()).collect();
+        assert!(asks.request("main/one-more").is_none());
+        let joined: Vec<_> = (1..limits::ASKERS_MAX).map(|_| asks.request("main/0").unwrap()).collect();
+        assert!(asks.request("main/0").is_none());
         drop((kept, joined));
-        assert!(asks.ask("main/one-more").is_some());
+        assert!(asks.request("main/one-more").is_some());
     }
 }

@@ -24,7 +24,7 @@ use crate::identity::{Name, Peer};
 use crate::storage::state_machine;
 use crate::tls::Remote;
 
-pub use diff_requests::Asks;
+pub use diff_requests::DiffRequests;
 use outgoing::Outgoing;
 
 /// The service that spokes connect to.
@@ -85,24 +85,26 @@ pub async fn dispatch(hub: Arc<Hub>) {
         hub.metrics.applied_index.set(i64::try_from(now.index).unwrap_or(i64::MAX));
         for change in before.fleet().clusters.diff(&now.fleet().clusters) {
             match change {
-                imbl::ordmap::DiffItem::Add(name, _) => hub.node.nudge(name),
-                imbl::ordmap::DiffItem::Update { new: (name, _), .. } => hub.node.nudge(name),
+                imbl::ordmap::DiffItem::Add(name, _) => hub.status.nudge(name),
+                imbl::ordmap::DiffItem::Update { new: (name, _), .. } => hub.status.nudge(name),
                 imbl::ordmap::DiffItem::Remove(name, _) => {
-                    hub.node.nudge(name);
-                    hub.node.forget(name);
+                    hub.status.nudge(name);
+                    hub.status.forget(name);
                 }
             }
         }
         for change in before.fleet().suspensions.diff(&now.fleet().suspensions) {
             match change {
-                imbl::ordmap::DiffItem::Add(name, _) | imbl::ordmap::DiffItem::Remove(name, _) => hub.node.nudge(name),
-                imbl::ordmap::DiffItem::Update { new: (name, _), .. } => hub.node.nudge(name),
+                imbl::ordmap::DiffItem::Add(name, _) | imbl::ordmap::DiffItem::Remove(name, _) => {
+                    hub.status.nudge(name)
+                }
+                imbl::ordmap::DiffItem::Update { new: (name, _), .. } => hub.status.nudge(name),
             }
         }
         // What is suspended is told again once somebody lets a recovered hub go on.
         let is_resumed = before.fleet().recovery.is_some() && now.fleet().recovery.is_none();
         if is_resumed || before.fleet().level != now.fleet().level {
-            hub.node.nudge_all();
+            hub.status.nudge_all();
         }
         before = now;
     }

@@ -12,12 +12,12 @@ use tonic::Status;
 /// stream would then keep.
 pub struct Outgoing {
     messages: mpsc::Receiver<Result<HubMessage, Status>>,
-    rests: bool,
+    should_yield: bool,
 }
 
 impl Outgoing {
     pub(super) fn new(messages: mpsc::Receiver<Result<HubMessage, Status>>) -> Self {
-        Self { messages, rests: false }
+        Self { messages, should_yield: false }
     }
 }
 
@@ -25,12 +25,12 @@ impl Stream for Outgoing {
     type Item = Result<HubMessage, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if std::mem::take(&mut self.rests) {
+        if std::mem::take(&mut self.should_yield) {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
         let next = self.messages.poll_recv(context);
-        self.rests = matches!(next, Poll::Ready(Some(_)));
+        self.should_yield = matches!(next, Poll::Ready(Some(_)));
         next
     }
 }

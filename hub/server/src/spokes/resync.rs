@@ -19,18 +19,18 @@ use crate::storage::gc;
 
 /// The bundles that one spoke has reported so far.
 #[derive(Default)]
-pub(super) struct Counting {
-    told: Vec<Recount>,
+pub(super) struct Resync {
+    bundles: Vec<Recount>,
     bytes: usize,
 }
 
-impl Counting {
+impl Resync {
     /// Adds one bundle. Returns `false` if the spoke has exceeded its limits.
-    pub(super) fn take(&mut self, recount: Recount) -> bool {
+    pub(super) fn add(&mut self, recount: Recount) -> bool {
         let names = recount.objects.keys().map(|one| one.kind.group.len() + one.kind.kind.len() + one.name.len());
         self.bytes += names.map(|names| names + 128).sum::<usize>() + 512;
-        self.told.push(recount);
-        self.told.len() <= limits::BUNDLES_PER_CLUSTER_MAX && self.bytes <= limits::RECOUNTS_BYTES_MAX
+        self.bundles.push(recount);
+        self.bundles.len() <= limits::BUNDLES_PER_CLUSTER_MAX && self.bytes <= limits::RECOUNTS_BYTES_MAX
     }
 
     /// Writes the reported bundles to the log. After an error, the spoke sends them again.
@@ -42,17 +42,17 @@ impl Counting {
         generation: u64,
     ) -> Result<(), String> {
         let (this, name) = (Arc::clone(hub), cluster.to_owned());
-        let spoke = move || compared(&this, Spoke { cluster: &name, session: session.number, generation }, self.told);
-        let compared = spawn_blocking(spoke).await.map_err(|_| "internal error; see the hub's log")?;
-        let (commands, bodies) = compared.map_err(|error| error.to_string())?;
-        hub.replicas.spread(&hub.bodies, bodies).await;
+        let spoke = move || compare(&this, Spoke { cluster: &name, session: session.number, generation }, self.bundles);
+        let compare = spawn_blocking(spoke).await.map_err(|_| "internal error; see the hub's log")?;
+        let (commands, bodies) = compare.map_err(|error| error.to_string())?;
+        hub.replicas.replicate(&hub.bodies, bodies).await;
         let changed: usize = commands.iter().map(|part| part.held.len() + part.gone.len()).sum();
         info!(cluster, changed, "resynced the cluster from its spoke");
         for command in commands {
             hub.leader.command(Command::Recount(command)).await.map_err(|refused| refused.to_string())?;
         }
         // Resubmit the reports: they referred to assignments that the hub did not know.
-        for report in hub.node.reports_of(cluster) {
+        for report in hub.status.reports_of(cluster) {
             hub.leader.report(cluster, session, Report::clone(&report), Instant::now()).await;
         }
         Ok(())
@@ -60,7 +60,7 @@ impl Counting {
 }
 
 /// Checks variants against the store, because a cached one may have been collected.
-struct Stored<'a>(&'a Bodies);
+struct Stored<'a>(&'a BodyCache);
 
 impl resync::Bodies for Stored<'_> {
     fn variables(&self, digest: &Digest) -> Option<Arc<Variables>> {
@@ -68,7 +68,7 @@ impl resync::Bodies for Stored<'_> {
     }
 
     fn has_variant(&self, digest: &Digest) -> bool {
-        gc::is_whole(self.0.store(), digest).unwrap_or(false)
+        gc::is_complete(self.0.store(), digest).unwrap_or(false)
     }
 
     fn told(&self, digest: &Digest) -> Option<Arc<Identities>> {
@@ -78,13 +78,13 @@ impl resync::Bodies for Stored<'_> {
 
 /// Compares the spoke's bundles with Fleet and stores the bodies needed. Returns the commands and the digests of those
 /// bodies. Blocks.
-fn compared(hub: &Hub, spoke: Spoke<'_>, told: Vec<Recount>) -> Result<(Vec<Recounted>, Vec<Digest>), StoreError> {
+fn compare(hub: &Hub, spoke: Spoke<'_>, bundles: Vec<Recount>) -> Result<(Vec<Recounted>, Vec<Digest>), StoreError> {
     let state = hub.state();
     let Difference { commands, variables, identities } =
-        resync::compare(state.fleet(), spoke, told, &Stored(&hub.bodies));
+        resync::compare(state.fleet(), spoke, bundles, &Stored(&hub.bodies));
     let variables = variables.iter().map(|body| (Digest::of(body), Kind::Variables, &**body));
     let identities = identities.iter().map(|body| (Digest::of(body), Kind::Identities, &**body));
     let all: Vec<(Digest, Kind, &[u8])> = variables.chain(identities).collect();
-    hub.bodies.take_in(&all)?;
+    hub.bodies.put_local(&all)?;
     Ok((commands, all.into_iter().map(|(digest, ..)| digest).collect()))
 }

@@ -19,7 +19,7 @@ use tonic::{Status, Streaming};
 use tracing::{debug, error, info, warn};
 
 use super::admission::admitted;
-use super::resync::Counting;
+use super::resync::Resync;
 use crate::app::{Hub, stopping};
 use crate::identity::authority::Request;
 use crate::identity::{Name, Peer};
@@ -31,13 +31,13 @@ type Out = mpsc::Sender<Result<HubMessage, Status>>;
 #[derive(Debug)]
 pub(super) enum End {
     /// The spoke disconnected, or the transport failed.
-    Gone,
+    Disconnected,
     /// The reason is sent to the spoke.
     Refused(Refusal),
     /// The spoke violated the protocol.
-    Broken(String),
+    ProtocolError(String),
     /// The spoke should use another replica: this one is stopping, has no leader or is behind the spoke.
-    Elsewhere,
+    Redirect,
 }
 
 pub(super) fn refused(reason: Refusal) -> HubMessage {
@@ -47,16 +47,16 @@ pub(super) fn refused(reason: Refusal) -> HubMessage {
 
 pub(super) async fn serve(hub: Arc<Hub>, cluster: String, peer: Arc<Peer>, inbound: Streaming<SpokeMessage>, out: Out) {
     let mut inbound = Inbound { messages: inbound, reader: to_hub::Reader::default() };
-    let end = match Live::attach(&hub, &cluster, &peer, &mut inbound).await {
+    let end = match SpokeStream::attach(&hub, &cluster, &peer, &mut inbound).await {
         Ok(mut connection) => {
             info!(cluster, session = connection.id.number, "spoke connected");
             hub.metrics.streams.inc();
             let end = connection.run(&mut inbound, &out).await;
             hub.metrics.streams.dec();
-            connection.stream.asks.close();
-            hub.node.detach(&cluster, &connection.stream);
+            connection.stream.diffs.close();
+            hub.status.detach(&cluster, &connection.stream);
             if !hub.state().fleet().clusters.contains_key(&cluster) {
-                hub.node.forget(&cluster);
+                hub.status.forget(&cluster);
             }
             end
         }
@@ -66,7 +66,7 @@ pub(super) async fn serve(hub: Arc<Hub>, cluster: String, peer: Arc<Peer>, inbou
         }
     };
     let last = match end {
-        End::Gone => {
+        End::Disconnected => {
             debug!(cluster, "spoke disconnected");
             return;
         }
@@ -74,11 +74,11 @@ pub(super) async fn serve(hub: Arc<Hub>, cluster: String, peer: Arc<Peer>, inbou
             info!(cluster, reason = reason.message(), "refused a spoke's stream");
             Ok(refused(reason))
         }
-        End::Broken(reason) => {
+        End::ProtocolError(reason) => {
             warn!(cluster, reason, "closed a spoke's stream after a protocol error");
             Err(Status::invalid_argument(reason))
         }
-        End::Elsewhere => {
+        End::Redirect => {
             debug!(cluster, "redirected a spoke to another replica");
             let others = hub.replicas.other_addresses().into_iter().take(limits::HUB_ADDRESSES_MAX).collect();
             Ok(to_spoke::encode_move(others).unwrap_or_default())
@@ -100,12 +100,12 @@ impl Inbound {
         loop {
             let message = match self.messages.message().await {
                 Ok(Some(message)) => message,
-                Ok(None) | Err(_) => return Err(End::Gone),
+                Ok(None) | Err(_) => return Err(End::Disconnected),
             };
             match self.reader.accept(message) {
-                Ok(Some(word)) => return Ok(word),
+                Ok(Some(incoming)) => return Ok(incoming),
                 Ok(None) => {}
-                Err(error) => return Err(End::Broken(error.to_string())),
+                Err(error) => return Err(End::ProtocolError(error.to_string())),
             }
         }
     }
@@ -113,22 +113,22 @@ impl Inbound {
     async fn hello(&mut self) -> Result<Hello, End> {
         match timeout(Duration::from_secs(limits::HELLO_SECS_MAX), self.next()).await {
             Ok(Ok(ToHub::Hello(hello))) => Ok(hello),
-            Ok(Ok(_)) => Err(End::Broken("the first message must be a Hello".into())),
+            Ok(Ok(_)) => Err(End::ProtocolError("the first message must be a Hello".into())),
             Ok(Err(end)) => Err(end),
-            Err(_) => Err(End::Broken("timed out waiting for Hello".into())),
+            Err(_) => Err(End::ProtocolError("timed out waiting for Hello".into())),
         }
     }
 }
 
 /// The remaining chunks of the message being sent.
-struct Going {
+struct Sending {
     messages: std::iter::Peekable<Messages<HubMessage>>,
     /// Whether it counts towards the delta byte metrics.
-    counts: bool,
+    is_content: bool,
 }
 
 /// An established stream.
-struct Live<'a> {
+struct SpokeStream<'a> {
     hub: &'a Arc<Hub>,
     cluster: &'a str,
     peer: &'a Peer,
@@ -136,19 +136,19 @@ struct Live<'a> {
     stream: Arc<status::Stream>,
     session: Session,
     fence: Fence,
-    going: Option<Going>,
+    sending: Option<Sending>,
     /// A renewed certificate to send next, in PEM.
     certificate: Option<Vec<u8>>,
     /// Whether the cluster's departure has been recorded in the log.
-    has_parted: bool,
+    departure_recorded: bool,
     /// The generation in the spoke's Hello.
-    came_with: u64,
-    counting: Counting,
+    hello_generation: u64,
+    resync: Resync,
     /// The apply rules from the spoke's Hello.
     apply_rules: u32,
 }
 
-impl<'a> Live<'a> {
+impl<'a> SpokeStream<'a> {
     /// Reads the Hello and records the new session in the log.
     async fn attach(hub: &'a Arc<Hub>, cluster: &'a str, peer: &'a Peer, inbound: &mut Inbound) -> Result<Self, End> {
         let hello = inbound.hello().await?;
@@ -158,14 +158,14 @@ impl<'a> Live<'a> {
             debug!(cluster, %refused, "attach refused");
             End::Refused(Refusal::Retry)
         })?;
-        let stream = hub.node.attach(cluster, session, &hello).ok_or(End::Refused(Refusal::Displaced))?;
+        let stream = hub.status.attach(cluster, session, &hello).ok_or(End::Refused(Refusal::Displaced))?;
         let opened = Self::open(hub, cluster, peer, &hello, session, Arc::clone(&stream));
         if opened.is_err() {
-            hub.node.detach(cluster, &stream);
+            hub.status.detach(cluster, &stream);
             return opened;
         }
         // The spoke does not resend reports that this replica has, so submit them under the new session.
-        for report in hub.node.reports_of(cluster) {
+        for report in hub.status.reports_of(cluster) {
             if is_news(hub.state().fleet(), cluster, session, &report) {
                 hub.leader.report(cluster, session, Report::clone(&report), Instant::now()).await;
             }
@@ -191,12 +191,12 @@ impl<'a> Live<'a> {
             false => None,
         };
         let fence = target.as_ref().map(|target| target.fence.clone()).unwrap_or_default();
-        let mut session = Session::open(hello, target, hub.node.level(cluster)).map_err(End::Refused)?;
+        let mut session = Session::open(hello, target, hub.status.report_digest(cluster)).map_err(End::Refused)?;
         state.fleet().suspensions_told(cluster).iter().for_each(|all| session.suspend(all));
         if session.is_current() {
             // No delta will be sent, so no ack will come.
             let held = fence.generation;
-            hub.node.update(cluster, |connection| connection.acked_generation = held);
+            hub.status.update_connection(cluster, |connection| connection.acked_generation = held);
         }
         Ok(Self {
             hub,
@@ -206,12 +206,12 @@ impl<'a> Live<'a> {
             stream,
             session,
             fence,
-            going: None,
+            sending: None,
             certificate: None,
-            has_parted: false,
+            departure_recorded: false,
             // Without a hub id, the generation is not covered by a MAC.
-            came_with: if hello.fence.hub_id.is_empty() { 0 } else { hello.fence.generation },
-            counting: Counting::default(),
+            hello_generation: if hello.fence.hub_id.is_empty() { 0 } else { hello.fence.generation },
+            resync: Resync::default(),
             apply_rules: hello.apply_rules,
         })
     }
@@ -220,7 +220,7 @@ impl<'a> Live<'a> {
         let mut stop = self.hub.stop.clone();
         let validity = self.peer.not_after.duration_since(SystemTime::now()).unwrap_or_default();
         let mut expired = std::pin::pin!(tokio::time::sleep(validity));
-        let mut isolated = std::pin::pin!(self.hub.replicas.clone().forsaken());
+        let mut isolated = std::pin::pin!(self.hub.replicas.clone().isolated());
         let retry = Duration::from_secs(limits::NACK_RETRY_SECS);
         let mut retry = tokio::time::interval_at(tokio::time::Instant::now() + retry, retry);
         loop {
@@ -228,27 +228,27 @@ impl<'a> Live<'a> {
                 return end;
             }
             self.store_spoke_rules().await;
-            self.part().await;
+            self.complete_removal().await;
             let stream = Arc::clone(&self.stream);
             let step = tokio::select! {
                 () = stream.displaced.notified() => Err(End::Refused(Refusal::Displaced)),
-                () = stopping(&mut stop) => Err(End::Elsewhere),
-                () = isolated.as_mut() => Err(End::Elsewhere),
+                () = stopping(&mut stop) => Err(End::Redirect),
+                () = isolated.as_mut() => Err(End::Redirect),
                 () = expired.as_mut() => Err(End::Refused(Refusal::Retry)),
                 _ = retry.tick() => {
                     self.session.try_again();
-                    self.look_again()
+                    self.refresh()
                 }
-                () = stream.changed.notified() => self.look_again(),
-                room = out.reserve(), if self.going.is_some() => match room {
-                    Ok(room) => {
-                        self.send(room);
+                () = stream.changed.notified() => self.refresh(),
+                permit = out.reserve(), if self.sending.is_some() => match permit {
+                    Ok(permit) => {
+                        self.send(permit);
                         Ok(())
                     }
-                    Err(_) => Err(End::Gone),
+                    Err(_) => Err(End::Disconnected),
                 },
-                word = inbound.next() => match word {
-                    Ok(word) => self.receive(word).await,
+                incoming = inbound.next() => match incoming {
+                    Ok(incoming) => self.receive(incoming).await,
                     Err(end) => Err(end),
                 },
             };
@@ -260,35 +260,37 @@ impl<'a> Live<'a> {
 
     /// Encodes the next message, unless one is still being sent.
     fn prepare(&mut self) -> Result<(), End> {
-        if self.going.is_some() {
+        if self.sending.is_some() {
             return Ok(());
         }
         if let Some(pem) = self.certificate.take() {
-            self.going = Some(going(&encoded(&ToSpoke::Certificate(pem))?, false));
+            self.sending = Some(sending(&encoded(&ToSpoke::Certificate(pem))?, false));
             return Ok(());
         }
         let Some(item) = self.session.next(&*self.hub.bodies) else {
-            if let Some((id, bundle)) = self.stream.asks.next(Instant::now()) {
-                self.going = Some(going(&encoded(&ToSpoke::Ask { id, bundle })?, false));
+            if let Some((id, bundle)) = self.stream.diffs.next(Instant::now()) {
+                self.sending = Some(sending(&encoded(&ToSpoke::Ask { id, bundle })?, false));
             }
             return Ok(());
         };
         let bodies = &self.hub.bodies;
-        self.going = Some(match item {
+        self.sending = Some(match item {
             Item::Welcome { want_holding, want_reports, want_recount } => {
                 let mac = &self.hub.identity.mac;
                 let session_token = mac.session(self.cluster, self.id.incarnation, self.id.number);
                 let addresses = self.hub.replicas.addresses();
                 let welcome = ToSpoke::Welcome { session_token, want_holding, want_reports, want_recount, addresses };
-                going(&encoded(&welcome)?, false)
+                sending(&encoded(&welcome)?, false)
             }
             Item::Delta(mut delta) => {
                 delta.fence_mac = self.hub.identity.mac.fence(self.cluster, &delta.fence);
-                going(&encoded(&ToSpoke::Delta(delta))?, true)
+                sending(&encoded(&ToSpoke::Delta(delta))?, true)
             }
-            Item::Variant { digest, base } => going(&found(bodies.variant_part(digest, base), &digest)?, true),
-            Item::Body { digest, base } => going(&found(bodies.body_part(digest, base), &digest)?, true),
-            Item::Suspensions(all) => going(&encoded(&ToSpoke::Suspensions(told(&all, status::unix_millis())))?, false),
+            Item::Variant { digest, base } => sending(&found(bodies.variant_part(digest, base), &digest)?, true),
+            Item::Body { digest, base } => sending(&found(bodies.body_part(digest, base), &digest)?, true),
+            Item::Suspensions(all) => {
+                sending(&encoded(&ToSpoke::Suspensions(told(&all, status::unix_millis())))?, false)
+            }
             Item::Refused(reason) => return Err(End::Refused(reason)),
         });
         Ok(())
@@ -305,8 +307,8 @@ impl<'a> Live<'a> {
     }
 
     /// Completes a cluster's removal once its spoke has acknowledged an empty assignment.
-    async fn part(&mut self) {
-        if self.has_parted {
+    async fn complete_removal(&mut self) {
+        if self.departure_recorded {
             return;
         }
         let state = self.hub.state();
@@ -320,76 +322,76 @@ impl<'a> Live<'a> {
         let command = Command::Left { cluster: self.cluster.to_owned() };
         // The resulting change to Fleet ends the stream. If this is rejected, Fleet changed too, and the loop tries
         // again.
-        self.has_parted = self.hub.leader.command(command).await.is_ok();
+        self.departure_recorded = self.hub.leader.command(command).await.is_ok();
     }
 
     fn send(&mut self, permit: mpsc::Permit<'_, Result<HubMessage, Status>>) {
-        let Some(going) = &mut self.going else { return };
-        if let Some(message) = going.messages.next() {
-            if going.counts {
+        let Some(sending) = &mut self.sending else { return };
+        if let Some(message) = sending.messages.next() {
+            if sending.is_content {
                 let bytes = message.encoded_len() as u64;
-                self.hub.node.sent(self.cluster, bytes);
+                self.hub.status.add_sent_bytes(self.cluster, bytes);
                 self.hub.metrics.delta_bytes.inc_by(bytes);
             }
             permit.send(Ok(message));
         }
-        if going.messages.peek().is_none() {
-            self.going = None;
+        if sending.messages.peek().is_none() {
+            self.sending = None;
         }
     }
 
-    async fn receive(&mut self, word: ToHub) -> Result<(), End> {
-        self.hub.node.heard(self.cluster, self.id);
-        match self.session.receive(word) {
+    async fn receive(&mut self, incoming: ToHub) -> Result<(), End> {
+        self.hub.status.heard(self.cluster, self.id);
+        match self.session.receive(incoming) {
             None => {}
             Some(News::Acked(generation)) => {
                 self.hub.metrics.acks.inc();
-                self.hub.node.update(self.cluster, |connection| {
+                self.hub.status.update_connection(self.cluster, |connection| {
                     connection.acked_generation = generation;
                     connection.nack = None;
                 });
-                return self.look_again();
+                return self.refresh();
             }
             Some(News::Nacked(generation, message)) => {
                 warn!(cluster = self.cluster, generation, "the spoke rejected a delta: {message}");
                 let nack = Some(message);
-                self.hub.node.update(self.cluster, |connection| connection.nack = nack);
-                return self.look_again();
+                self.hub.status.update_connection(self.cluster, |connection| connection.nack = nack);
+                return self.refresh();
             }
             Some(News::Recount(recount)) => {
-                let fits = self.counting.take(recount);
+                let fits = self.resync.add(recount);
                 return fits
                     .then_some(())
-                    .ok_or_else(|| End::Broken("the resync exceeds the size limits of a cluster".into()));
+                    .ok_or_else(|| End::ProtocolError("the resync exceeds the size limits of a cluster".into()));
             }
             Some(News::Recounted) => {
-                let counting = std::mem::take(&mut self.counting);
-                let result = counting.finish(self.hub, self.cluster, self.id, self.came_with);
+                let resync = std::mem::take(&mut self.resync);
+                let result = resync.finish(self.hub, self.cluster, self.id, self.hello_generation);
                 let result = timeout(Duration::from_secs(limits::RECOUNT_SECS_MAX), result).await;
                 if let Err(reason) = result.unwrap_or_else(|_| Err("timed out waiting for the other replicas".into())) {
                     warn!(cluster = self.cluster, reason, "cannot record the cluster's resync; the spoke will retry");
                     return Err(End::Refused(Refusal::Retry));
                 }
                 self.session.counted();
-                return self.look_again();
+                return self.refresh();
             }
             Some(News::Report(report)) => {
                 self.hub.metrics.reports.inc();
                 // Reports for unknown bundles must not take up the leader's queue.
                 let is_known = self.hub.state().fleet().bundles.contains_key(&report.bundle);
-                if self.hub.node.report(self.cluster, &report) && is_known {
+                if self.hub.status.record_report(self.cluster, &report) && is_known {
                     self.hub.leader.report(self.cluster, self.id, report, Instant::now()).await;
                 }
             }
             Some(News::Renew(csr)) => self.renew(&csr)?,
-            Some(News::Answer(answer)) => self.stream.asks.answered(answer),
-            Some(News::Protocol(what)) => return Err(End::Broken(what.into())),
+            Some(News::Answer(answer)) => self.stream.diffs.respond(answer),
+            Some(News::Protocol(what)) => return Err(End::ProtocolError(what.into())),
         }
         Ok(())
     }
 
     /// Checks that the spoke may still be served, and updates its target from Fleet.
-    fn look_again(&mut self) -> Result<(), End> {
+    fn refresh(&mut self) -> Result<(), End> {
         let state = self.hub.state();
         let known = admission::standing(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
         if known.incarnation != self.id.incarnation {
@@ -424,13 +426,13 @@ impl<'a> Live<'a> {
     fn renew(&mut self, csr: &[u8]) -> Result<(), End> {
         let state = self.hub.state();
         admission::standing(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
-        let request = Request::parse(csr).map_err(|error| End::Broken(error.to_string()))?;
+        let request = Request::parse(csr).map_err(|error| End::ProtocolError(error.to_string()))?;
         if request.key() != self.peer.key {
-            return Err(End::Broken("a renewal must be for the enrolled key".into()));
+            return Err(End::ProtocolError("a renewal must be for the enrolled key".into()));
         }
         let name = Name::Cluster(self.cluster.to_owned());
         let signed = self.hub.identity.authority.sign(&request, &name, SystemTime::now());
-        let pem = signed.map_err(|error| End::Broken(error.to_string()))?;
+        let pem = signed.map_err(|error| End::ProtocolError(error.to_string()))?;
         self.certificate = Some(pem.into_bytes());
         Ok(())
     }
@@ -440,8 +442,8 @@ fn target(hub: &Hub, fleet: &Fleet, known: &Cluster) -> Option<Target> {
     Target::of(fleet, known, |digest| hub.bodies.variables(digest))
 }
 
-fn going(encoded: &Encoded<HubMessage>, counts: bool) -> Going {
-    Going { messages: encoded.messages().peekable(), counts }
+fn sending(encoded: &Encoded<HubMessage>, is_content: bool) -> Sending {
+    Sending { messages: encoded.messages().peekable(), is_content }
 }
 
 fn encoded(message: &ToSpoke) -> Result<Encoded<HubMessage>, End> {

@@ -19,30 +19,30 @@ use proto_model::protocol_text::SUSPENDED_LOCALLY;
 use proto_model::{Digest, Health, Report, Sync, limits, suspend};
 use tokio::sync::{Notify, watch};
 
-use crate::spokes::Asks;
+use crate::spokes::DiffRequests;
 use crate::storage::body_cache::Bodies;
 
-use planner_inputs::Seen;
-pub use remote::{Others, Remembered};
+use planner_inputs::LatestInputs;
+pub use remote::{ClusterSnapshot, RemoteStatus};
 
 /// The unreplicated status of this replica, and a copy of the other replicas' status.
-pub struct Node {
-    bodies: Arc<Bodies>,
-    clusters: Mutex<BTreeMap<String, Live>>,
+pub struct StatusStore {
+    bodies: Arc<BodyCache>,
+    clusters: Mutex<BTreeMap<String, ClusterStatus>>,
     sources: Mutex<BTreeMap<String, SourceState>>,
     changes: watch::Sender<u64>,
-    others: Others,
-    around: Seen,
+    remote: RemoteStatus,
+    inputs: LatestInputs,
 }
 
 /// Status of a cluster whose spoke is or was connected to this replica.
 #[derive(Default)]
-struct Live {
+struct ClusterStatus {
     connection: Connection,
     reports: BTreeMap<String, Arc<Report>>,
     /// By bundle, the reported state and when it was first reported. Kept apart from `reports`, which must match the
     /// spoke's digest and which a restarted spoke resends with new timestamps.
-    since: BTreeMap<String, (State, u64)>,
+    since: BTreeMap<String, (ReportedState, u64)>,
     stream: Option<Arc<Stream>>,
     /// The last session opened here, to which `reports` belong.
     session: SessionId,
@@ -52,14 +52,14 @@ struct Live {
 }
 
 /// Variant, variables, sync status and health.
-type State = (Option<Digest>, Digest, Sync, Health);
+type ReportedState = (Option<Digest>, Digest, Sync, Health);
 
 #[derive(Debug)]
 pub struct Stream {
     pub session: SessionId,
     pub changed: Notify,
     pub displaced: Notify,
-    pub asks: Asks,
+    pub asks: DiffRequests,
     pub answers: u32,
     pub heeds: u32,
 }
@@ -74,17 +74,17 @@ pub struct SourceState {
     pub fetched_unix_millis: Option<u64>,
 }
 
-impl Node {
+impl StatusStore {
     #[must_use]
-    pub fn new(bodies: Arc<Bodies>) -> Self {
+    pub fn new(bodies: Arc<BodyCache>) -> Self {
         let (clusters, sources) = (Mutex::default(), Mutex::default());
         Self {
             bodies,
             clusters,
             sources,
             changes: watch::channel(0).0,
-            others: Others::default(),
-            around: Seen::default(),
+            remote: RemoteStatus::default(),
+            inputs: LatestInputs::default(),
         }
     }
 
@@ -95,39 +95,39 @@ impl Node {
     }
 
     #[must_use]
-    pub fn others(&self) -> &Others {
-        &self.others
+    pub fn remote(&self) -> &RemoteStatus {
+        &self.remote
     }
 
     /// Stores the planner inputs sampled by the leader, which may be this replica.
-    pub fn see_around(&self, around: &Around) {
-        if self.around.see(around) {
-            self.changed();
+    pub fn set_planner_inputs(&self, inputs: &Around) {
+        if self.inputs.set(inputs) {
+            self.notify();
         }
     }
 
     /// Stops the fleet clock while no leader is known.
-    pub fn stand_still(&self) {
-        self.around.stand_still();
+    pub fn stop_clock(&self) {
+        self.inputs.stop_clock();
     }
 
     #[must_use]
-    pub fn seen_around(&self) -> Around {
-        self.around.now()
+    pub fn planner_inputs(&self) -> Around {
+        self.inputs.now()
     }
 
     /// Increments the change counter.
     pub fn notify(&self) {
-        self.changed();
+        self.notify();
     }
 
     /// The local clusters that changed after counter value `change` (all for 0), and the current counter value.
     #[must_use]
-    pub fn changed_since(&self, change: u64) -> (Vec<(String, Remembered)>, u64) {
+    pub fn changed_since(&self, change: u64) -> (Vec<(String, ClusterSnapshot)>, u64) {
         let clusters = self.lock();
         let counter = *self.changes.borrow();
         let changed = clusters.iter().filter(|(_, entry)| entry.changed_at > change);
-        (changed.map(|(name, entry)| (name.clone(), entry.remembered())).collect(), counter)
+        (changed.map(|(name, entry)| (name.clone(), entry.snapshot())).collect(), counter)
     }
 
     /// Status of the sources that this replica polls.
@@ -142,10 +142,10 @@ impl Node {
     }
 
     pub fn attach(&self, cluster: &str, session: SessionId, hello: &Hello) -> Option<Arc<Stream>> {
-        let (changed, displaced, asks) = (Notify::new(), Notify::new(), Asks::default());
+        let (changed, displaced, asks) = (Notify::new(), Notify::new(), DiffRequests::default());
         let stream = Arc::new(Stream { session, changed, displaced, asks, answers: hello.asks, heeds: hello.suspends });
         let mut is_newest = true;
-        self.with(cluster, |entry| {
+        self.update(cluster, |entry| {
             if entry.stream.as_ref().is_some_and(|one| one.session > session) {
                 is_newest = false;
                 return;
@@ -169,7 +169,7 @@ impl Node {
     }
 
     pub fn detach(&self, cluster: &str, stream: &Arc<Stream>) {
-        self.with(cluster, |entry| {
+        self.update(cluster, |entry| {
             if entry.stream.as_ref().is_some_and(|one| Arc::ptr_eq(one, stream)) {
                 entry.stream = None;
                 entry.connection.connected = false;
@@ -195,7 +195,7 @@ impl Node {
     }
 
     pub fn forget(&self, cluster: &str) {
-        self.others.forget_cluster(cluster);
+        self.remote.forget_cluster(cluster);
         let mut clusters = self.lock();
         if clusters.get(cluster).is_some_and(|entry| entry.stream.is_none()) {
             clusters.remove(cluster);
@@ -204,7 +204,7 @@ impl Node {
 
     /// The digest of a cluster's stored reports.
     #[must_use]
-    pub fn level(&self, cluster: &str) -> Option<Digest> {
+    pub fn report_digest(&self, cluster: &str) -> Option<Digest> {
         let clusters = self.lock();
         let entry = clusters.get(cluster)?;
         Some(level(entry.reports.values().map(|report| &**report)))
@@ -212,7 +212,7 @@ impl Node {
 
     /// The bundles that the spoke reports as suspended locally, optionally restricted to `bundle`.
     #[must_use]
-    pub fn suspended_there(&self, cluster: &str, bundle: Option<&str>) -> Vec<String> {
+    pub fn locally_suspended(&self, cluster: &str, bundle: Option<&str>) -> Vec<String> {
         let clusters = self.lock();
         let reports = clusters.get(cluster).into_iter().flat_map(|entry| entry.reports.values());
         let is_selected = |report: &&Arc<Report>| bundle.is_none_or(|name| report.bundle == name);
@@ -227,7 +227,7 @@ impl Node {
     #[must_use]
     pub fn reports(&self) -> Vec<(String, SessionId, Arc<Report>)> {
         let clusters = self.lock();
-        let of = |(name, entry): (&String, &Live)| {
+        let of = |(name, entry): (&String, &ClusterStatus)| {
             entry.reports.values().map(|report| (name.clone(), entry.session, Arc::clone(report))).collect::<Vec<_>>()
         };
         clusters.iter().flat_map(of).collect()
@@ -240,17 +240,17 @@ impl Node {
 
     /// Stores a report. Returns `false` if the cluster would exceed the bundle limit.
     pub fn report(&self, cluster: &str, report: &Report) -> bool {
-        let mut taken = true;
-        self.with(cluster, |entry| {
+        let mut is_stored = true;
+        self.update(cluster, |entry| {
             let known = entry.reports.contains_key(&report.bundle);
             if !known && entry.reports.len() >= limits::BUNDLES_PER_CLUSTER_MAX {
-                taken = false;
+                is_stored = false;
                 return;
             }
-            entry.note_since(report, unix_millis());
+            entry.record_since(report, unix_millis());
             entry.reports.insert(report.bundle.clone(), Arc::new(report.clone()));
         });
-        taken
+        is_stored
     }
 
     #[must_use]
@@ -269,35 +269,35 @@ impl Node {
         }
     }
 
-    pub fn update(&self, cluster: &str, change: impl FnOnce(&mut Connection)) {
-        self.with(cluster, |entry| change(&mut entry.connection));
+    pub fn update_connection(&self, cluster: &str, change: impl FnOnce(&mut Connection)) {
+        self.update(cluster, |entry| change(&mut entry.connection));
     }
 
-    pub fn sent(&self, cluster: &str, bytes: u64) {
+    pub fn add_sent_bytes(&self, cluster: &str, bytes: u64) {
         if let Some(entry) = self.lock().get_mut(cluster) {
             entry.connection.sent_delta_bytes += bytes;
         }
     }
 
-    pub fn source(&self, source: &str, change: impl FnOnce(&mut SourceState)) {
+    pub fn update_source(&self, source: &str, change: impl FnOnce(&mut SourceState)) {
         {
             let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
             change(sources.entry(source.to_owned()).or_default());
         }
-        self.changed();
+        self.notify();
     }
 
     pub fn forget_source(&self, source: &str) {
         self.sources.lock().unwrap_or_else(PoisonError::into_inner).remove(source);
     }
 
-    pub fn keep_sources(&self, is_kept: impl Fn(&str) -> bool) {
+    pub fn retain_sources(&self, is_kept: impl Fn(&str) -> bool) {
         self.sources.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| is_kept(name));
     }
 
     #[must_use]
     pub fn source_names(&self) -> Vec<String> {
-        if let Some(names) = self.others.source_names() {
+        if let Some(names) = self.remote.source_names() {
             return names;
         }
         self.sources.lock().unwrap_or_else(PoisonError::into_inner).keys().cloned().collect()
@@ -308,12 +308,12 @@ impl Node {
         self.source_state(source).is_some_and(|state| state.unpublished.is_some())
     }
 
-    fn with(&self, cluster: &str, change: impl FnOnce(&mut Live)) {
+    fn update(&self, cluster: &str, change: impl FnOnce(&mut ClusterStatus)) {
         let mut clusters = self.lock();
         let entry = clusters.entry(cluster.to_owned()).or_default();
         change(entry);
         // Increment under the lock, so that `changed_since` cannot miss this change.
-        self.changed();
+        self.notify();
         entry.changed_at = *self.changes.borrow();
     }
 
@@ -321,35 +321,35 @@ impl Node {
         self.changes.send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Live>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, ClusterStatus>> {
         self.clusters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether the cluster's latest session is on another replica.
-    fn is_elsewhere(&self, cluster: &str) -> bool {
+    fn is_remote(&self, cluster: &str) -> bool {
         let here = self.lock().get(cluster).map(|entry| entry.session);
-        self.others.of(cluster, |_, one| one.session) > here
+        self.remote.with_cluster(cluster, |_, one| one.session) > here
     }
 
     fn source_state(&self, source: &str) -> Option<SourceState> {
         // Only the leader polls sources, so its status takes precedence.
-        if let Some(state) = self.others.source(source) {
+        if let Some(state) = self.remote.source(source) {
             return Some(state);
         }
         self.sources.lock().unwrap_or_else(PoisonError::into_inner).get(source).cloned()
     }
 }
 
-impl Live {
-    fn remembered(&self) -> Remembered {
+impl ClusterStatus {
+    fn snapshot(&self) -> ClusterSnapshot {
         let since = |bundle: &String| self.since.get(bundle).map_or(0, |(_, since)| *since);
         let reports = self.reports.iter().map(|(bundle, one)| (bundle.clone(), (Arc::clone(one), since(bundle))));
-        Remembered { session: self.session, connection: self.connection.clone(), reports: reports.collect() }
+        ClusterSnapshot { session: self.session, connection: self.connection.clone(), reports: reports.collect() }
     }
 
     /// Records when a state was first reported, even if a restarted spoke reports it again with a later time. Times in
     /// the future are clamped, because the spoke's clock may be wrong.
-    fn note_since(&mut self, report: &Report, now_unix_millis: u64) {
+    fn record_since(&mut self, report: &Report, now_unix_millis: u64) {
         let state = (report.variant, report.variables, report.sync, report.health);
         if self.since.get(&report.bundle).is_some_and(|(known, _)| *known == state) {
             return;
@@ -392,10 +392,10 @@ mod tests {
 
     #[test]
     fn state_keeps_first_reported_time_across_spoke_restarts() {
-        let mut entry = Live::default();
+        let mut entry = ClusterStatus::default();
         let mut since = |health, at, now| {
             entry.reports.clear();
-            entry.note_since(&report(health, at), now);
+            entry.record_since(&report(health, at), now);
             entry.since["main/web"].1
         };
         assert_eq!(since(Health::Healthy, 1000, 5000), 1000);

@@ -7,9 +7,9 @@ use hub_core::planner::Around;
 
 /// The latest inputs, and when they arrived; `None` while the clock is stopped.
 #[derive(Debug, Default)]
-pub(super) struct Seen(Mutex<Option<(Around, Option<Instant>)>>);
+pub(super) struct LatestInputs(Mutex<Option<(Around, Option<Instant>)>>);
 
-fn running((inputs, since): &(Around, Option<Instant>)) -> Around {
+fn advanced((inputs, since): &(Around, Option<Instant>)) -> Around {
     let since = since.filter(|_| !inputs.heard.is_impaired);
     let elapsed = since.map_or(0, |since| u64::try_from(since.elapsed().as_millis()).unwrap_or_default());
     let mut inputs = inputs.clone();
@@ -17,9 +17,9 @@ fn running((inputs, since): &(Around, Option<Instant>)) -> Around {
     inputs
 }
 
-impl Seen {
+impl LatestInputs {
     /// Stores new inputs. Returns whether anything other than the time changed.
-    pub(super) fn see(&self, inputs: &Around) -> bool {
+    pub(super) fn set(&self, inputs: &Around) -> bool {
         let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_same =
             latest.as_ref().is_some_and(|(before, _)| before.heard == inputs.heard && before.has_calendar_of(inputs));
@@ -28,16 +28,16 @@ impl Seen {
     }
 
     /// Stops the clock until the next update.
-    pub(super) fn stand_still(&self) {
+    pub(super) fn stop_clock(&self) {
         let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(latest) = latest.as_mut().filter(|(_, since)| since.is_some()) {
-            *latest = (running(latest), None);
+            *latest = (advanced(latest), None);
         }
     }
 
     /// The latest inputs, with the clock advanced to now.
     pub(super) fn now(&self) -> Around {
         let latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        latest.as_ref().map(running).unwrap_or_default()
+        latest.as_ref().map(advanced).unwrap_or_default()
     }
 }

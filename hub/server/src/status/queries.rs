@@ -10,10 +10,10 @@ use hub_core::status::{Connection, Defect, Memory};
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Report};
 
-use super::{Node, unix_millis};
+use super::{StatusStore, unix_millis};
 use crate::leader::Defects;
 
-impl Facts for Node {
+impl Facts for StatusStore {
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
         self.bodies.identities(pair)
     }
@@ -39,10 +39,10 @@ impl Facts for Node {
     }
 }
 
-impl Memory for Node {
+impl Memory for StatusStore {
     fn connection(&self, cluster: &str) -> Option<Connection> {
-        let mut connection = match self.is_elsewhere(cluster) {
-            true => self.others.of(cluster, |_, one| one.connection.clone())?,
+        let mut connection = match self.is_remote(cluster) {
+            true => self.remote.with_cluster(cluster, |_, one| one.connection.clone())?,
             false => self.lock().get(cluster)?.connection.clone(),
         };
         if connection.connected {
@@ -53,22 +53,24 @@ impl Memory for Node {
     }
 
     fn report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
-        if self.is_elsewhere(cluster) {
-            return self.others.of(cluster, |_, one| one.reports.get(bundle).map(|(report, _)| Arc::clone(report)))?;
+        if self.is_remote(cluster) {
+            return self
+                .remote
+                .with_cluster(cluster, |_, one| one.reports.get(bundle).map(|(report, _)| Arc::clone(report)))?;
         }
         self.lock().get(cluster)?.reports.get(bundle).cloned()
     }
 
     fn since_unix_millis(&self, cluster: &str, bundle: &str) -> Option<u64> {
-        let since = match self.is_elsewhere(cluster) {
-            true => self.others.of(cluster, |_, one| one.reports.get(bundle).map(|(_, since)| *since))?,
+        let since = match self.is_remote(cluster) {
+            true => self.remote.with_cluster(cluster, |_, one| one.reports.get(bundle).map(|(_, since)| *since))?,
             false => self.lock().get(cluster)?.since.get(bundle).map(|(_, since)| *since),
         };
         since.filter(|at| *at > 0)
     }
 
     fn around(&self) -> Around {
-        self.around.now()
+        self.inputs.now()
     }
 
     fn source_error(&self, source: &str) -> Option<String> {

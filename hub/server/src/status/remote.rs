@@ -12,7 +12,7 @@ use crate::replicas::Mark;
 
 /// One replica's status for one cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Remembered {
+pub struct ClusterSnapshot {
     /// The last session opened on that replica.
     pub session: SessionId,
     pub connection: Connection,
@@ -22,29 +22,29 @@ pub struct Remembered {
 
 /// Status by replica id.
 #[derive(Debug, Default)]
-pub struct Others(Mutex<BTreeMap<u64, Memory>>);
+pub struct RemoteStatus(Mutex<BTreeMap<u64, ReplicaStatus>>);
 
 #[derive(Debug, Default)]
-struct Memory {
-    clusters: BTreeMap<String, Remembered>,
+struct ReplicaStatus {
+    clusters: BTreeMap<String, ClusterSnapshot>,
     /// Set only for the leader.
     sources: Option<BTreeMap<String, SourceState>>,
     /// `None` while the replica is unreachable.
     applied_index: Option<u64>,
     /// Its latest state digest.
-    mark: Option<Mark>,
+    digest: Option<StateDigest>,
     /// The highest feature level that it supports.
     level: u32,
     /// The clock difference at its last message.
-    apart_millis: u64,
+    skew_millis: u64,
 }
 
-impl Others {
+impl RemoteStatus {
     /// Merges an incremental update.
-    pub fn take(
+    pub fn merge(
         &self,
         replica: u64,
-        clusters: Vec<(String, Remembered)>,
+        clusters: Vec<(String, ClusterSnapshot)>,
         sources: Option<BTreeMap<String, SourceState>>,
         applied_index: u64,
     ) {
@@ -55,42 +55,42 @@ impl Others {
         status.applied_index = Some(applied_index);
     }
 
-    pub fn note(&self, replica: u64, mark: Mark) {
-        self.lock().entry(replica).or_default().mark = Some(mark);
+    pub fn set_digest(&self, replica: u64, digest: StateDigest) {
+        self.lock().entry(replica).or_default().digest = Some(digest);
     }
 
-    pub fn support(&self, replica: u64, level: u32) {
+    pub fn set_level(&self, replica: u64, level: u32) {
         self.lock().entry(replica).or_default().level = level;
     }
 
-    pub fn note_clock(&self, replica: u64, theirs_unix_millis: u64) {
-        let apart_millis = theirs_unix_millis.abs_diff(unix_millis());
-        self.lock().entry(replica).or_default().apart_millis = apart_millis;
+    pub fn set_clock(&self, replica: u64, theirs_unix_millis: u64) {
+        let skew_millis = theirs_unix_millis.abs_diff(unix_millis());
+        self.lock().entry(replica).or_default().skew_millis = skew_millis;
     }
 
     /// The largest clock difference to a reachable replica.
     #[must_use]
-    pub fn clocks_apart_millis(&self) -> u64 {
+    pub fn max_clock_skew_millis(&self) -> u64 {
         let all = self.lock();
         let reachable = all.values().filter(|status| status.applied_index.is_some());
-        reachable.map(|status| status.apart_millis).max().unwrap_or_default()
+        reachable.map(|status| status.skew_millis).max().unwrap_or_default()
     }
 
     /// The highest feature level that a replica supports; `None` if it is unreachable.
     #[must_use]
     pub fn level(&self, replica: u64) -> Option<u32> {
         let all = self.lock();
-        all.get(&replica).filter(|status| status.applied_index.is_some()).map(|status| status.level)
+        all.get(&replica).filter(|status| status.applied_index.is_some()).map(|status| status.report_digest)
     }
 
     /// The latest state digest of each replica.
     #[must_use]
-    pub fn marks(&self) -> Vec<Mark> {
-        self.lock().values().filter_map(|status| status.mark.clone()).collect()
+    pub fn digests(&self) -> Vec<StateDigest> {
+        self.lock().values().filter_map(|status| status.digest.clone()).collect()
     }
 
     /// A replica's applied index and number of connected spokes; `None` if it is unreachable.
-    pub fn heard(&self, replica: u64) -> Option<(u64, u64)> {
+    pub fn progress(&self, replica: u64) -> Option<(u64, u64)> {
         let all = self.lock();
         let status = all.get(&replica)?;
         let streams = status.clusters.values().filter(|one| one.connection.connected).count() as u64;
@@ -98,7 +98,7 @@ impl Others {
     }
 
     /// Marks a replica as unreachable and its spokes as disconnected.
-    pub fn lose(&self, replica: u64) {
+    pub fn mark_unreachable(&self, replica: u64) {
         if let Some(status) = self.lock().get_mut(&replica) {
             status.sources = None;
             status.applied_index = None;
@@ -119,7 +119,7 @@ impl Others {
     }
 
     /// Calls `read` with the replica that has the cluster's latest session, and with its status there.
-    pub fn of<T>(&self, cluster: &str, read: impl FnOnce(u64, &Remembered) -> T) -> Option<T> {
+    pub fn with_cluster<T>(&self, cluster: &str, read: impl FnOnce(u64, &ClusterSnapshot) -> T) -> Option<T> {
         let all = self.lock();
         let found = all.iter().filter_map(|(id, status)| Some((*id, status.clusters.get(cluster)?)));
         let (id, newest) = found.max_by_key(|(_, one)| one.session)?;
@@ -138,7 +138,7 @@ impl Others {
         self.lock().values().find_map(|status| Some(status.sources.as_ref()?.keys().cloned().collect()))
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Memory>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, ReplicaStatus>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -149,38 +149,38 @@ mod tests {
 
     use super::*;
 
-    fn attached(number: u64, connected: bool) -> Vec<(String, Remembered)> {
+    fn attached(number: u64, connected: bool) -> Vec<(String, ClusterSnapshot)> {
         let (session, connection) =
             (SessionId { incarnation: 1, number }, Connection { connected, ..Connection::default() });
-        vec![("a".into(), Remembered { session, connection, reports: BTreeMap::new() })]
+        vec![("a".into(), ClusterSnapshot { session, connection, reports: BTreeMap::new() })]
     }
 
     #[test]
     fn newest_session_wins() {
-        let others = Others::default();
-        let at = |others: &Others| others.of("a", |id, one| (id, one.connection.connected));
-        assert_eq!(at(&others), None);
-        others.take(1, attached(4, true), None, 7);
-        others.take(2, attached(5, true), None, 7);
-        assert_eq!(at(&others), Some((2, true)));
+        let remote = RemoteStatus::default();
+        let at = |remote: &RemoteStatus| remote.with_cluster("a", |id, one| (id, one.connection.connected));
+        assert_eq!(at(&remote), None);
+        remote.merge(1, attached(4, true), None, 7);
+        remote.merge(2, attached(5, true), None, 7);
+        assert_eq!(at(&remote), Some((2, true)));
         // The spoke disconnected from replica 2, and replica 1 has not yet noticed that its stream was replaced.
-        others.take(2, attached(5, false), None, 7);
-        assert_eq!(at(&others), Some((2, false)));
-        others.lose(1);
-        others.forget(2);
-        assert_eq!(at(&others), Some((1, false)));
+        remote.merge(2, attached(5, false), None, 7);
+        assert_eq!(at(&remote), Some((2, false)));
+        remote.mark_unreachable(1);
+        remote.forget(2);
+        assert_eq!(at(&remote), Some((1, false)));
     }
 
     #[test]
     fn source_status_comes_from_the_leader() {
-        let others = Others::default();
+        let remote = RemoteStatus::default();
         let state = SourceState { error: Some("no route".into()), ..SourceState::default() };
-        others.take(1, Vec::new(), None, 7);
-        others.take(2, Vec::new(), Some([("main".to_owned(), state.clone())].into()), 8);
-        assert_eq!(others.source("main"), Some(state));
-        assert_eq!(others.source_names().unwrap(), ["main"]);
-        assert_eq!((others.heard(2), others.heard(3)), (Some((8, 0)), None));
-        others.lose(2);
-        assert_eq!((others.source("main"), others.source_names(), others.heard(2)), (None, None, None));
+        remote.merge(1, Vec::new(), None, 7);
+        remote.merge(2, Vec::new(), Some([("main".to_owned(), state.clone())].into()), 8);
+        assert_eq!(remote.source("main"), Some(state));
+        assert_eq!(remote.source_names().unwrap(), ["main"]);
+        assert_eq!((remote.progress(2), remote.progress(3)), (Some((8, 0)), None));
+        remote.mark_unreachable(2);
+        assert_eq!((remote.source("main"), remote.source_names(), remote.progress(2)), (None, None, None));
     }
 }

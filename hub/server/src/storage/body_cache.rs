@@ -19,121 +19,121 @@ use tokio::sync::Notify;
 use tracing::error;
 
 /// A message encoded once and shared by many streams.
-pub type Part = Encoded<msg::HubMessage>;
+pub type EncodedPart = Encoded<msg::HubMessage>;
 
 /// A variant's objects, each with a key that is the same for all versions of that object.
 type Objects = Arc<Vec<(Digest, String)>>;
 
 /// Encoded by the first caller; `None` if encoding failed.
-type Once = Arc<OnceLock<Option<Part>>>;
+type EncodeOnce = Arc<OnceLock<Option<EncodedPart>>>;
 
-pub struct Bodies {
+pub struct BodyCache {
     store: Arc<Store>,
     /// Recently stored bodies. They are not collected, because the entry that references them may still be in flight.
-    recent: Mutex<BTreeMap<Digest, Instant>>,
+    pinned: Mutex<BTreeMap<Digest, Instant>>,
     /// Bodies stored here that have not been sent to the other replicas.
-    fresh: Mutex<BTreeSet<Digest>>,
+    unreplicated: Mutex<BTreeSet<Digest>>,
     /// Bodies that were requested but are not in the store.
-    wanted: Mutex<BTreeSet<Digest>>,
-    some_wanted: Notify,
+    missing: Mutex<BTreeSet<Digest>>,
+    missing_added: Notify,
     /// The kinds of disk write that are failing, and since when.
-    refused: Mutex<BTreeMap<&'static str, Instant>>,
+    failing: Mutex<BTreeMap<&'static str, Instant>>,
     variables: Cache<Digest, Arc<Variables>>,
     metas: Cache<Digest, Arc<VariantMeta>>,
     objects: Cache<Digest, Objects>,
     identities: Cache<Pair, Arc<Identities>>,
-    told: Cache<Digest, Arc<Identities>>,
-    parts: Cache<(Digest, Option<Digest>), Once>,
+    reported: Cache<Digest, Arc<Identities>>,
+    parts: Cache<(Digest, Option<Digest>), EncodeOnce>,
 }
 
-impl Bodies {
+impl BodyCache {
     #[must_use]
     pub fn new(store: Arc<Store>) -> Self {
         let bytes = limits::SHARED_BODIES_BYTES_MAX / 4;
         Self {
             store,
-            recent: Mutex::default(),
-            fresh: Mutex::default(),
-            wanted: Mutex::default(),
-            some_wanted: Notify::new(),
-            refused: Mutex::default(),
+            pinned: Mutex::default(),
+            unreplicated: Mutex::default(),
+            missing: Mutex::default(),
+            missing_added: Notify::new(),
+            failing: Mutex::default(),
             variables: Cache::new(bytes),
             metas: Cache::new(bytes),
             objects: Cache::new(bytes),
             identities: Cache::new(bytes),
-            told: Cache::new(bytes),
+            reported: Cache::new(bytes),
             parts: Cache::new(limits::SHARED_PARTS_BYTES_MAX),
         }
     }
 
     /// Stores bodies durably, pins them and queues them for replication.
     pub fn put(&self, bodies: &[(Digest, Kind, &[u8])]) -> Result<(), StoreError> {
-        self.take_in(bodies)?;
-        lock(&self.fresh).extend(bodies.iter().map(|(digest, ..)| *digest));
+        self.put_local(bodies)?;
+        lock(&self.unreplicated).extend(bodies.iter().map(|(digest, ..)| *digest));
         Ok(())
     }
 
     /// Like [`Self::put`], but does not queue the bodies for replication.
-    pub fn take_in(&self, bodies: &[(Digest, Kind, &[u8])]) -> Result<(), StoreError> {
+    pub fn put_local(&self, bodies: &[(Digest, Kind, &[u8])]) -> Result<(), StoreError> {
         // Pin first, so that a body that already exists is not collected in between.
-        self.keep(bodies.iter().map(|(digest, ..)| *digest));
+        self.pin(bodies.iter().map(|(digest, ..)| *digest));
         let stored = self.store.put(bodies);
-        self.note_disk("bodies", stored.is_ok());
+        self.record_disk_write("bodies", stored.is_ok());
         stored
     }
 
     /// Records whether a disk write of this kind succeeded.
-    pub fn note_disk(&self, kind: &'static str, succeeded: bool) {
-        let mut refused = lock(&self.refused);
+    pub fn record_disk_write(&self, kind: &'static str, succeeded: bool) {
+        let mut failing = lock(&self.failing);
         if succeeded {
-            refused.remove(kind);
+            failing.remove(kind);
         } else {
-            refused.entry(kind).or_insert_with(Instant::now);
+            failing.entry(kind).or_insert_with(Instant::now);
         }
     }
 
     /// Since when some kind of disk write has failed without a success in between.
     #[must_use]
-    pub fn refused_since(&self) -> Option<Instant> {
-        lock(&self.refused).values().min().copied()
+    pub fn disk_failing_since(&self) -> Option<Instant> {
+        lock(&self.failing).values().min().copied()
     }
 
     /// Protects bodies from garbage collection until the log has had time to reference them.
-    pub fn keep(&self, digests: impl Iterator<Item = Digest>) {
+    pub fn pin(&self, digests: impl Iterator<Item = Digest>) {
         let now = Instant::now();
-        lock(&self.recent).extend(digests.map(|digest| (digest, now)));
+        lock(&self.pinned).extend(digests.map(|digest| (digest, now)));
     }
 
     #[must_use]
-    pub fn take_fresh(&self) -> Vec<Digest> {
-        std::mem::take(&mut *lock(&self.fresh)).into_iter().collect()
+    pub fn take_unreplicated(&self) -> Vec<Digest> {
+        std::mem::take(&mut *lock(&self.unreplicated)).into_iter().collect()
     }
 
     /// Requests a body from the other replicas.
-    pub fn want(&self, digest: Digest) {
-        let mut wanted = lock(&self.wanted);
-        if wanted.len() < limits::BODIES_WANTED_MAX {
-            wanted.insert(digest);
-            self.some_wanted.notify_one();
+    pub fn mark_missing(&self, digest: Digest) {
+        let mut missing = lock(&self.missing);
+        if missing.len() < limits::BODIES_WANTED_MAX {
+            missing.insert(digest);
+            self.missing_added.notify_one();
         }
     }
 
     #[must_use]
-    pub fn take_wanted(&self) -> BTreeSet<Digest> {
-        std::mem::take(&mut *lock(&self.wanted))
+    pub fn take_missing(&self) -> BTreeSet<Digest> {
+        std::mem::take(&mut *lock(&self.missing))
     }
 
     /// Resolves when a body is marked as missing.
-    pub async fn some_wanted(&self) {
-        self.some_wanted.notified().await;
+    pub async fn missing_added(&self) {
+        self.missing_added.notified().await;
     }
 
     /// Deletes those of `digests` that are not pinned, and returns their number.
     pub fn collect(&self, digests: &[Digest], now: Instant) -> Result<usize, StoreError> {
-        let mut recent = lock(&self.recent);
-        let kept = Duration::from_secs(limits::UNREFERENCED_BODY_SECS);
-        recent.retain(|_, at| now.saturating_duration_since(*at) < kept);
-        let old: Vec<Digest> = digests.iter().filter(|digest| !recent.contains_key(*digest)).copied().collect();
+        let mut pinned = lock(&self.pinned);
+        let grace = Duration::from_secs(limits::UNREFERENCED_BODY_SECS);
+        pinned.retain(|_, at| now.saturating_duration_since(*at) < grace);
+        let old: Vec<Digest> = digests.iter().filter(|digest| !pinned.contains_key(*digest)).copied().collect();
         // The lock is held during the deletion, so a concurrent `put` stores its body again afterwards.
         self.store.collect(&old)
     }
@@ -148,7 +148,7 @@ impl Bodies {
     pub fn get(&self, digest: &Digest) -> Option<Arc<[u8]>> {
         match self.store.get(digest) {
             Ok(None) => {
-                self.want(*digest);
+                self.mark_missing(*digest);
                 None
             }
             Ok(found) => found,
@@ -188,18 +188,23 @@ impl Bodies {
 
     /// A variant encoded for streams, as a difference from `base` if given.
     #[must_use]
-    pub fn variant_part(&self, digest: Digest, base: Option<Digest>) -> Option<Part> {
+    pub fn variant_part(&self, digest: Digest, base: Option<Digest>) -> Option<EncodedPart> {
         self.part(digest, base, |bytes| ToSpoke::Variant(VariantPart { digest, base, bytes }))
     }
 
     /// An object encoded for streams, as a difference from `base` if given.
     #[must_use]
-    pub fn body_part(&self, digest: Digest, base: Option<Digest>) -> Option<Part> {
+    pub fn body_part(&self, digest: Digest, base: Option<Digest>) -> Option<EncodedPart> {
         self.part(digest, base, |bytes| ToSpoke::Body(BodyPart { digest, base, bytes }))
     }
 
     /// Encodes once, however many streams ask concurrently.
-    fn part(&self, digest: Digest, base: Option<Digest>, message: impl FnOnce(Arc<[u8]>) -> ToSpoke) -> Option<Part> {
+    fn part(
+        &self,
+        digest: Digest,
+        base: Option<Digest>,
+        message: impl FnOnce(Arc<[u8]>) -> ToSpoke,
+    ) -> Option<EncodedPart> {
         let key = (digest, base);
         let cell = self.parts.get_or(key, || Some((Arc::new(OnceLock::new()), 0)))?;
         let part = cell.get_or_init(|| {
@@ -210,7 +215,7 @@ impl Bodies {
             };
             let packed = compress::compress(&bytes, prefix.as_deref()).ok()?;
             let part = to_spoke::encode_shared(&message(packed.into())).ok()?;
-            self.parts.weigh(&key, part.blob_bytes() + 256);
+            self.parts.resize(&key, part.blob_bytes() + 256);
             Some(part)
         });
         if part.is_none() {
@@ -221,7 +226,7 @@ impl Bodies {
     }
 }
 
-impl Facts for Bodies {
+impl Facts for BodyCache {
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
         let meta = self.meta(&pair.variant)?;
         // Most bundles use no variables in object names, so one entry serves the whole fleet.
@@ -248,7 +253,7 @@ impl Facts for Bodies {
     }
 
     fn told(&self, body: &Digest) -> Option<Arc<Identities>> {
-        self.told.get_or(*body, || {
+        self.reported.get_or(*body, || {
             let out = Identities::decode(&self.get(body)?)?;
             let bytes = out.objects.len() * 192 + 128;
             Some((Arc::new(out), bytes))
@@ -256,7 +261,7 @@ impl Facts for Bodies {
     }
 }
 
-impl Variants for Bodies {
+impl Variants for BodyCache {
     fn objects(&self, variant: &Digest) -> Option<Objects> {
         self.objects.get_or(*variant, || {
             let meta = self.meta(variant)?;
@@ -305,7 +310,7 @@ impl<K: Ord + Copy, V: Clone> Cache<K, V> {
         Some(value)
     }
 
-    fn weigh(&self, key: &K, bytes: usize) {
+    fn resize(&self, key: &K, bytes: usize) {
         let mut state = self.lock();
         if let Some((value, _, _)) = state.remove(key) {
             state.insert(*key, value, bytes + ENTRY_BYTES);
@@ -383,7 +388,7 @@ mod tests {
         for key in [1, 2, 3] {
             cache.get_or(key, || Some((key, 0)));
         }
-        cache.weigh(&3, 900);
+        cache.resize(&3, 900);
         assert_eq!(cache.get_or(3, || None), Some(3));
         assert_eq!(cache.get_or(1, || None), None);
         assert_eq!(cache.lock().bytes, 900 + ENTRY_BYTES);

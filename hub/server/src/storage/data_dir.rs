@@ -15,7 +15,7 @@ pub struct Dir {
 pub enum State {
     Empty,
     /// `init` started but did not finish.
-    HalfMade,
+    Incomplete,
     Ready,
     /// The directory contains unrelated files.
     Foreign,
@@ -112,7 +112,7 @@ impl Dir {
             return Ok(State::Ready);
         }
         if self.init_marker().try_exists()? {
-            return Ok(State::HalfMade);
+            return Ok(State::Incomplete);
         }
         match fs::read_dir(&self.root) {
             Ok(mut entries) => Ok(if entries.next().is_none() { State::Empty } else { State::Foreign }),
@@ -183,7 +183,7 @@ mod tests {
         write_durably(&dir.root().join("notes"), b"mine").unwrap();
         assert_eq!(dir.state().unwrap(), State::Foreign);
         write_durably(&dir.init_marker(), b"").unwrap();
-        assert_eq!(dir.state().unwrap(), State::HalfMade);
+        assert_eq!(dir.state().unwrap(), State::Incomplete);
         write_durably(&dir.hub_file(), b"{}").unwrap();
         assert_eq!(dir.state().unwrap(), State::Ready);
     }

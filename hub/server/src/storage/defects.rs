@@ -18,13 +18,13 @@ pub struct Defects {
     pub since: BTreeMap<String, u64>,
     /// At most `limits::RENDER_NOTES_MAX`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub notes: Vec<Noted>,
+    pub notes: Vec<RenderNote>,
 }
 
 /// A note from a rendering. It is stored because renderings are cached, so a restarted hub would not produce it again.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Noted {
+pub struct RenderNote {
     pub note: Defect,
     /// Digest of the rendering's input.
     pub rendering: Digest,
@@ -33,19 +33,19 @@ pub struct Noted {
 impl Defects {
     /// A bundle that was already defective in `before`, the previous commit's list, keeps its timestamp.
     pub(super) fn of(all: Vec<Defect>, before: Option<&Self>, now_unix_millis: u64) -> Self {
-        let (all, more) = cut(all.into_iter().map(Defect::shown).collect());
+        let (all, more) = truncate_defects(all.into_iter().map(Defect::shown).collect());
         let mut found = Self { defects: all, more, ..Self::default() };
-        let was_held: BTreeSet<&String> = before.iter().flat_map(|before| before.holding()).collect();
+        let was_held: BTreeSet<&String> = before.iter().flat_map(|before| before.held_bundles()).collect();
         let since = |bundle: &&String| match was_held.contains(bundle) {
             true => before.and_then(|before| before.since.get(*bundle)).copied(),
             false => Some(now_unix_millis),
         };
-        found.since = found.holding().filter_map(|bundle| Some((bundle.clone(), since(&bundle)?))).collect();
+        found.since = found.held_bundles().filter_map(|bundle| Some((bundle.clone(), since(&bundle)?))).collect();
         found
     }
 
     #[must_use]
-    pub(super) fn with_notes(self, mut notes: Vec<Noted>) -> Self {
+    pub(super) fn with_notes(self, mut notes: Vec<RenderNote>) -> Self {
         notes.sort();
         notes.dedup();
         notes.truncate(limits::RENDER_NOTES_MAX);
@@ -55,19 +55,19 @@ impl Defects {
     /// The distinct notes of a bundle.
     #[must_use]
     pub fn notes_of(&self, bundle: &str) -> BTreeSet<&Defect> {
-        let of_bundle = |noted: &&Noted| noted.note.bundle.as_deref() == Some(bundle);
-        self.notes.iter().filter(of_bundle).map(|noted| &noted.note).collect()
+        let of_bundle = |entry: &&RenderNote| entry.note.bundle.as_deref() == Some(bundle);
+        self.notes.iter().filter(of_bundle).map(|entry| &entry.note).collect()
     }
 
     /// The bundles that these defects hold.
-    fn holding(&self) -> impl Iterator<Item = &String> {
+    fn held_bundles(&self) -> impl Iterator<Item = &String> {
         self.defects.iter().filter(|defect| !defect.note).filter_map(|defect| defect.bundle.as_ref())
     }
 }
 
 /// Truncates the list, errors before notes, and returns how many were dropped. One error per bundle is always kept,
 /// because holds are derived from the stored list.
-fn cut(mut all: Vec<Defect>) -> (Vec<Defect>, u64) {
+fn truncate_defects(mut all: Vec<Defect>) -> (Vec<Defect>, u64) {
     let in_order = |a: &Defect, b: &Defect| (a.note, a).cmp(&(b.note, b));
     all.sort_by(in_order);
     all.dedup();
@@ -104,15 +104,15 @@ mod tests {
 
     #[test]
     fn notes_are_limited_and_deduplicated() {
-        let noted = |rendering: &[u8], bundle, line| Noted {
+        let entry = |rendering: &[u8], bundle, line| RenderNote {
             note: defect(bundle, line, true),
             rendering: Digest::of(rendering),
         };
-        let notes = vec![noted(b"2", "main/a", 1), noted(b"1", "main/a", 1), noted(b"1", "main/b", 2)];
+        let notes = vec![entry(b"2", "main/a", 1), entry(b"1", "main/a", 1), entry(b"1", "main/b", 2)];
         let found = Defects::default().with_notes(notes.clone());
         assert_eq!(found.notes_of("main/a"), BTreeSet::from([&defect("main/a", 1, true)]));
         assert_eq!(found, Defects::default().with_notes(notes.into_iter().rev().collect()), "independent of order");
-        let many = (1..).take(limits::RENDER_NOTES_MAX + 1).map(|line| noted(b"1", "main/a", line)).collect();
+        let many = (1..).take(limits::RENDER_NOTES_MAX + 1).map(|line| entry(b"1", "main/a", line)).collect();
         assert_eq!(Defects::default().with_notes(many).notes.len(), limits::RENDER_NOTES_MAX);
         // Older versions stored no notes.
         assert_eq!(serde_json::from_str(r#"{"defects":[],"more":0}"#).ok(), Some(Defects::default()));

@@ -21,7 +21,7 @@ use crate::storage::body_cache::Bodies;
 
 /// Collects periodically until the hub stops.
 pub(crate) async fn run(hub: Arc<Hub>) {
-    let mut unreferenced = Seen::default();
+    let mut unreferenced = Unreferenced::default();
     let mut stop = hub.stop.clone();
     let mut interval = tokio::time::interval(Duration::from_secs(limits::COLLECT_SECS));
     loop {
@@ -37,7 +37,7 @@ pub(crate) async fn run(hub: Arc<Hub>) {
             })
         };
         // A panic has already been printed to stderr; the next pass starts from scratch.
-        let (updated, collected) = pass.await.unwrap_or_else(|_| (Seen::default(), Ok(0)));
+        let (updated, collected) = pass.await.unwrap_or_else(|_| (Unreferenced::default(), Ok(0)));
         unreferenced = updated;
         match collected {
             Ok(0) => {}
@@ -49,36 +49,41 @@ pub(crate) async fn run(hub: Arc<Hub>) {
 
 /// When each body was first found unreferenced.
 #[derive(Debug, Default)]
-struct Seen(BTreeMap<Digest, Instant>);
+struct Unreferenced(BTreeMap<Digest, Instant>);
 
-impl Seen {
+impl Unreferenced {
     /// The bodies in `page` that have been unreferenced for the whole grace period.
-    fn old(&mut self, page: &[Digest], needed: &BTreeSet<Digest>, now: Instant) -> Vec<Digest> {
+    fn expired(&mut self, page: &[Digest], needed: &BTreeSet<Digest>, now: Instant) -> Vec<Digest> {
         let grace = Duration::from_secs(limits::UNREFERENCED_BODY_SECS);
-        let mut old = Vec::new();
+        let mut expired = Vec::new();
         for digest in page {
             if needed.contains(digest) {
                 self.0.remove(digest);
             } else if now.saturating_duration_since(*self.0.entry(*digest).or_insert(now)) >= grace {
-                old.push(*digest);
+                expired.push(*digest);
             }
         }
-        old
+        expired
     }
 }
 
 /// One pass over the store. Returns the number of bodies deleted.
-fn collect(fleet: &Fleet, bodies: &Bodies, unreferenced: &mut Seen, now: Instant) -> Result<usize, StoreError> {
+fn collect(
+    fleet: &Fleet,
+    bodies: &BodyCache,
+    unreferenced: &mut Unreferenced,
+    now: Instant,
+) -> Result<usize, StoreError> {
     let needed = needed(fleet, bodies.store())?;
     let (mut removed, mut after) = (0, None);
     loop {
         let page = bodies.store().list(after.as_ref(), limits::COLLECT_BODIES)?;
         let Some(last) = page.last() else { return Ok(removed) };
         after = Some(*last);
-        let old = unreferenced.old(&page, &needed, now);
-        if !old.is_empty() {
-            removed += bodies.collect(&old, now)?;
-            for digest in &old {
+        let expired = unreferenced.expired(&page, &needed, now);
+        if !expired.is_empty() {
+            removed += bodies.collect(&expired, now)?;
+            for digest in &expired {
                 unreferenced.0.remove(digest);
             }
         }
@@ -104,7 +109,7 @@ pub(crate) fn needed(fleet: &Fleet, store: &Store) -> Result<BTreeSet<Digest>, S
 }
 
 /// Whether a variant and all its objects are in the store.
-pub(crate) fn is_whole(store: &Store, variant: &Digest) -> Result<bool, StoreError> {
+pub(crate) fn is_complete(store: &Store, variant: &Digest) -> Result<bool, StoreError> {
     let Some(list) = store.get(variant)? else { return Ok(false) };
     let list = Variant::decode(&list).map_err(|_| StoreError::Mismatch { digest: *variant })?;
     Ok(store.missing(list.objects)?.is_empty())
@@ -115,7 +120,7 @@ pub(crate) fn lost(fleet: &Fleet, store: &Store) -> Result<BTreeSet<Digest>, Sto
     let mut lost: BTreeSet<Digest> =
         store.missing(fleet.pairs.iter().map(|pair| pair.variables))?.into_iter().collect();
     for variant in fleet.variants() {
-        if !is_whole(store, &variant)? {
+        if !is_complete(store, &variant)? {
             lost.insert(variant);
         }
     }
@@ -137,7 +142,7 @@ mod tests {
     fn deletes_only_bodies_unreferenced_for_the_grace_period() {
         let temp = tempfile::tempdir().unwrap();
         let key = SealingKey::create(&temp.path().join("key")).unwrap();
-        let bodies = Bodies::new(Arc::new(Store::open(temp.path(), key).unwrap()));
+        let bodies = BodyCache::new(Arc::new(Store::open(temp.path(), key).unwrap()));
         let object = Object::new(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}})).unwrap();
         let variant = Variant { objects: vec![object.digest], ..Variant::default() }.encode();
         let (list, stray) = (Digest::of(&variant), Digest::of(b"stray"));
@@ -151,7 +156,7 @@ mod tests {
         let commands = vec![Command::Rendered { renderings: vec![(Digest::of(b"input"), list)] }];
         fleet.apply(&Entry { parent: 0, at_unix_millis: 0, commands }).unwrap();
 
-        let (start, mut unreferenced) = (Instant::now(), Seen::default());
+        let (start, mut unreferenced) = (Instant::now(), Unreferenced::default());
         let grace = Duration::from_secs(limits::UNREFERENCED_BODY_SECS);
         assert_eq!(collect(&fleet, &bodies, &mut unreferenced, start).unwrap(), 0);
         assert_eq!(collect(&fleet, &bodies, &mut unreferenced, start + grace / 2).unwrap(), 0);

@@ -20,13 +20,13 @@ pub type Applied = hub_raft::Applied<Replicated>;
 pub struct Replicated {
     fleet: Fleet,
     /// Fleet at the last revision at which replicas compare state digests.
-    marked: Option<Arc<Fleet>>,
+    checkpoint: Option<Arc<Fleet>>,
 }
 
 impl Replicated {
     #[must_use]
     pub fn new(fleet: Fleet) -> Self {
-        Self { fleet, marked: None }
+        Self { fleet, checkpoint: None }
     }
 
     #[must_use]
@@ -81,7 +81,7 @@ impl Machine for Replicated {
         }
         let outcome = Outcome::of(self.fleet.apply(&entry));
         if matches!(outcome, Outcome::Done(_)) && self.fleet.revision.is_multiple_of(limits::AGREE_REVISIONS) {
-            self.marked = Some(Arc::new(self.fleet.clone()));
+            self.checkpoint = Some(Arc::new(self.fleet.clone()));
         }
         serde_json::to_vec(&outcome).map_err(|error| Stop(error.to_string()))
     }
@@ -102,12 +102,12 @@ pub fn fleet(applied: &Applied) -> &Fleet {
 
 /// An immutable, cheaply cloned view of Fleet at one log index.
 #[derive(Clone)]
-pub struct State {
+pub struct FleetState {
     pub index: u64,
     machine: Arc<Replicated>,
 }
 
-impl State {
+impl FleetState {
     #[must_use]
     pub fn of(applied: &Applied) -> Self {
         Self { index: applied.index, machine: Arc::clone(&applied.machine) }
@@ -120,18 +120,18 @@ impl State {
 
     /// Fleet at the last revision at which replicas compare state digests.
     #[must_use]
-    pub fn marked(&self) -> Option<Arc<Fleet>> {
-        self.machine.marked.clone()
+    pub fn checkpoint(&self) -> Option<Arc<Fleet>> {
+        self.machine.checkpoint.clone()
     }
 }
 
 /// Creates the log of a new hub and returns the id of its first replica.
-pub async fn found(dir: &Dir) -> Result<u64, InitError> {
+pub async fn create_log(dir: &Dir) -> Result<u64, InitError> {
     make(dir, hub_raft::found).await
 }
 
 /// Creates the log of a joining replica and returns its id.
-pub async fn join(dir: &Dir) -> Result<u64, InitError> {
+pub async fn create_joining_log(dir: &Dir) -> Result<u64, InitError> {
     make(dir, hub_raft::join).await
 }
 

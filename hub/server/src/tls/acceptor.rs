@@ -146,7 +146,7 @@ impl Acceptor {
         drop(handshake);
         self.metrics.connections.inc();
         let remote = Remote { address, peer: self.peer(&stream) };
-        let service = WithRemote { routes: self.routes.clone(), remote, has_asked: Arc::default() };
+        let service = WithRemote { routes: self.routes.clone(), remote, has_request: Arc::default() };
         if let Err(error) = serve_http(stream, service, self.limits.handshake, stop).await {
             debug!(%address, %error, "connection ended");
         }
@@ -165,7 +165,7 @@ async fn serve_http(
     request_timeout: Duration,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), hyper::Error> {
-    let has_asked = Arc::clone(&service.has_asked);
+    let has_request = Arc::clone(&service.has_request);
     let is_replica = service.remote.peer.as_ref().is_some_and(|peer| matches!(peer.name, Name::Replica(_)));
     // Spokes are numerous and receive little data; replicas are few and exchange whole bodies.
     let (window, send_buffer) = match is_replica {
@@ -194,7 +194,7 @@ async fn serve_http(
         () = tokio::time::sleep(request_timeout) => {
             // A handshake needs no certificate, so close connections that send no request: they would take a spoke's
             // slot.
-            if !has_asked.load(Ordering::Relaxed) {
+            if !has_request.load(Ordering::Relaxed) {
                 debug!("closing a connection that sent no request in time");
                 return Ok(());
             }
@@ -217,7 +217,7 @@ fn ping_interval() -> Duration {
 struct WithRemote {
     routes: Routes,
     remote: Remote,
-    has_asked: Arc<AtomicBool>,
+    has_request: Arc<AtomicBool>,
 }
 
 impl hyper::service::Service<hyper::Request<Incoming>> for WithRemote {
@@ -226,7 +226,7 @@ impl hyper::service::Service<hyper::Request<Incoming>> for WithRemote {
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
 
     fn call(&self, request: hyper::Request<Incoming>) -> Self::Future {
-        self.has_asked.store(true, Ordering::Relaxed);
+        self.has_request.store(true, Ordering::Relaxed);
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(self.remote.clone());
         let mut routes = self.routes.clone();

@@ -34,7 +34,12 @@ impl Certificate {
     }
 
     /// Renews the certificate whenever it is due.
-    pub async fn keep_fresh(self: Arc<Self>, authority: Arc<Authority>, hosts: Vec<String>, mut renew_at: SystemTime) {
+    pub async fn keep_current(
+        self: Arc<Self>,
+        authority: Arc<Authority>,
+        hosts: Vec<String>,
+        mut renew_at: SystemTime,
+    ) {
         loop {
             // Check often: a timer of several days would not count time during which the machine was suspended.
             tokio::time::sleep(Duration::from_secs(limits::CERTIFICATE_CHECK_SECS)).await;

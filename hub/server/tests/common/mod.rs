@@ -30,7 +30,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Status, Streaming};
 
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A hub with its data directory and Git repository.
 pub struct World {
@@ -143,7 +143,7 @@ impl World {
     pub async fn status_until(&self, wanted: impl Fn(&StatusResponse) -> bool) -> StatusResponse {
         let mut watch = self.admin().watch(StatusRequest::default()).await.unwrap().into_inner();
         let mut last = None;
-        let found = tokio::time::timeout(PATIENCE, async {
+        let found = tokio::time::timeout(TIMEOUT, async {
             while let Some(status) = watch.message().await.unwrap() {
                 if wanted(&status) {
                     return status;
@@ -289,11 +289,11 @@ impl Spoke {
                             };
                             (name.clone(), HeldEntry { digest: entry.digest(), variant })
                         });
-                        stream.say(&ToHub::Holding(held.collect())).await;
+                        stream.send(&ToHub::Holding(held.collect())).await;
                     }
                     if want_reports {
                         for report in self.reports.values() {
-                            stream.say(&ToHub::Report(report.clone())).await;
+                            stream.send(&ToHub::Report(report.clone())).await;
                         }
                     }
                 }
@@ -335,7 +335,7 @@ impl Spoke {
         self.entries.retain(|name, _| !delta.forget.contains(name));
         self.reports.retain(|name, _| !delta.forget.contains(name));
         let generation = delta.fence.generation;
-        stream.say(&ToHub::Ack { generation, root: delta.root }).await;
+        stream.send(&ToHub::Ack { generation, root: delta.root }).await;
         for (bundle, entry) in delta.set {
             let (variant, variables, objects) = match &entry {
                 Entry::Run(run) => (Some(run.variant), run.variables.digest(), 1),
@@ -356,14 +356,14 @@ impl Spoke {
                 problems_more: 0,
                 since_unix_millis: 1,
             };
-            stream.say(&ToHub::Report(report.clone())).await;
+            stream.send(&ToHub::Report(report.clone())).await;
             self.reports.insert(bundle, report);
         }
     }
 }
 
 impl Stream {
-    pub async fn say(&self, item: &ToHub) {
+    pub async fn send(&self, item: &ToHub) {
         for message in to_hub::encode(item).unwrap() {
             self.out.send(message).await.unwrap();
         }
@@ -375,8 +375,7 @@ impl Stream {
 
     pub async fn try_next(&mut self) -> Option<ToSpoke> {
         loop {
-            let message =
-                tokio::time::timeout(PATIENCE, self.messages.message()).await.expect("a message from the hub");
+            let message = tokio::time::timeout(TIMEOUT, self.messages.message()).await.expect("a message from the hub");
             match self.reader.accept(message.ok()??).unwrap() {
                 Some(FromHub::Word(item)) => return Some(item),
                 Some(FromHub::Move(_)) => panic!("unexpected Move"),

@@ -12,16 +12,19 @@ use crate::app::Hub;
 
 /// Forwards the request if the spoke is connected to another replica.
 pub(super) async fn diff(hub: &Hub, request: &wire::DiffRequest) -> Result<wire::DiffResponse, Status> {
-    let remote =
-        hub.node.others().of(&request.cluster, |replica, one| one.connection.connected.then_some(replica)).flatten();
-    match remote.filter(|_| hub.node.stream(&request.cluster).is_none()) {
-        Some(replica) => hub.replicas.ask(replica, request).await,
-        None => ask_here(hub, request).await,
+    let remote = hub
+        .status
+        .remote()
+        .with_cluster(&request.cluster, |replica, one| one.connection.connected.then_some(replica))
+        .flatten();
+    match remote.filter(|_| hub.status.stream(&request.cluster).is_none()) {
+        Some(replica) => hub.replicas.forward_diff(replica, request).await,
+        None => diff_local(hub, request).await,
     }
 }
 
 /// Asks a spoke that is connected to this replica.
-pub(crate) async fn ask_here(hub: &Hub, request: &wire::DiffRequest) -> Result<wire::DiffResponse, Status> {
+pub(crate) async fn diff_local(hub: &Hub, request: &wire::DiffRequest) -> Result<wire::DiffResponse, Status> {
     let wire::DiffRequest { cluster, bundle } = request;
     let state = hub.state();
     let fleet = state.fleet();
@@ -39,7 +42,7 @@ pub(crate) async fn ask_here(hub: &Hub, request: &wire::DiffRequest) -> Result<w
             "cluster {cluster} does not run bundle {bundle:?}; list its bundles with `drover explain {cluster}`"
         )));
     }
-    let Some(stream) = hub.node.stream(cluster) else {
+    let Some(stream) = hub.status.stream(cluster) else {
         return Err(Status::failed_precondition(format!(
             "cannot read live objects: the spoke of {cluster} is not connected. Its workloads keep running; \
                  `drover explain {cluster}` shows when it was last seen"

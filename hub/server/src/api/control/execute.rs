@@ -26,7 +26,7 @@ pub(super) async fn execute(
     request: ExecuteRequest,
 ) -> Result<ExecuteResponse, Status> {
     let ExecuteRequest { request_id, reason, command } = request;
-    well_formed(&request_id, &reason)?;
+    validate(&request_id, &reason)?;
     let command = command.ok_or_else(|| Status::invalid_argument("command is required"))?;
     // A retry may arrive after the cluster was removed; the log remembers the request's result.
     let known = |cluster: String| {
@@ -54,40 +54,40 @@ pub(super) async fn execute(
         }
         Command::RemoveCluster(args) => (remove(known(args.cluster)?, args.delete_objects, args.now)?, String::new()),
         Command::Suspend(args) => {
-            let (cluster, bundle) = (known(args.cluster)?, some(args.bundle));
+            let (cluster, bundle) = (known(args.cluster)?, non_empty(args.bundle));
             let duration_millis = args.span_secs.saturating_mul(1_000);
             (Deed::Suspend { cluster, bundle, span_millis: duration_millis }, String::new())
         }
         Command::Resume(args) => {
-            (Deed::Resume { cluster: known(args.cluster)?, bundle: some(args.bundle) }, String::new())
+            (Deed::Resume { cluster: known(args.cluster)?, bundle: non_empty(args.bundle) }, String::new())
         }
         Command::ReplaceCluster(args) => (Deed::ReplaceCluster(known(args.cluster)?), String::new()),
         Command::RevokeCluster(args) => (Deed::RevokeCluster(known(args.cluster)?), String::new()),
         Command::SteerRollout(args) => {
-            (super::rollout_actions::deed(hub.state().fleet(), &*hub.node, &request_id, args)?, String::new())
+            (super::rollout_actions::action(hub.state().fleet(), &*hub.status, &request_id, args)?, String::new())
         }
         Command::ApproveRewind(args) => (Deed::ApproveRewind { source: args.source, commit: args.head }, String::new()),
         Command::ApproveDeletions(args) => (approve_deletions(hub.state().fleet(), &request_id, &args)?, String::new()),
     };
     let act = Act { request: request_id, who: operator, why: reason, deed: action.clone() };
     let done = hub.leader.operate(act).await.map_err(|error| match error {
-        Refused::Because(reason) => Status::failed_precondition(reason + &beside(hub, &action)),
+        CommandError::Rejected(reason) => Status::failed_precondition(reason + &status_hint(hub, &action)),
         other => Status::unavailable(other.to_string()),
     })?;
-    Ok(ExecuteResponse { applied_index: done.index, message: done.message + &beside(hub, &action), token })
+    Ok(ExecuteResponse { applied_index: done.index, message: done.message + &status_hint(hub, &action), token })
 }
 
 /// Records a backup in the audit log and returns the index of that entry.
-pub(super) async fn note_backup(hub: &Hub, operator: String, request: String, why: String) -> Result<u64, Status> {
-    well_formed(&request, &why)?;
+pub(super) async fn audit_backup(hub: &Hub, operator: String, request: String, why: String) -> Result<u64, Status> {
+    validate(&request, &why)?;
     let done = hub.leader.operate(Act { request, who: operator, why, deed: Deed::Backup }).await;
     done.map(|done| done.index).map_err(|error| match error {
-        Refused::Because(reason) => Status::failed_precondition(reason),
+        CommandError::Rejected(reason) => Status::failed_precondition(reason),
         other => Status::unavailable(other.to_string()),
     })
 }
 
-fn well_formed(request_id: &str, reason: &str) -> Result<(), Status> {
+fn validate(request_id: &str, reason: &str) -> Result<(), Status> {
     if request_id.is_empty() || request_id.len() > limits::REQUEST_ID_BYTES_MAX {
         return Err(Status::invalid_argument(format!(
             "request_id must be 1 to {} bytes long; it makes retries idempotent",
@@ -103,7 +103,7 @@ fn well_formed(request_id: &str, reason: &str) -> Result<(), Status> {
     Ok(())
 }
 
-fn some(name: String) -> Option<String> {
+fn non_empty(name: String) -> Option<String> {
     Some(name).filter(|name| !name.is_empty())
 }
 
@@ -119,8 +119,8 @@ fn remove(cluster: String, deletes_objects: bool, now: bool) -> Result<Deed, Sta
 }
 
 /// Text appended to the result from unreplicated status: whether the spoke is connected, and local suspensions.
-fn beside(hub: &Hub, action: &Deed) -> String {
-    let connected = |cluster: &str| hub.node.connection(cluster).filter(|connection| connection.connected);
+fn status_hint(hub: &Hub, action: &Deed) -> String {
+    let connected = |cluster: &str| hub.status.connection(cluster).filter(|connection| connection.connected);
     match action {
         Deed::RemoveCluster(_) => "; its objects keep their owner labels".into(),
         Deed::Leave { cluster, .. } if !hub.state().fleet().clusters.contains_key(cluster) => String::new(),
@@ -136,7 +136,7 @@ fn beside(hub: &Hub, action: &Deed) -> String {
             Some(_) => String::new(),
         },
         Deed::Resume { cluster, bundle } => {
-            let local = hub.node.suspended_there(cluster, bundle.as_deref());
+            let local = hub.status.locally_suspended(cluster, bundle.as_deref());
             if local.is_empty() {
                 return String::new();
             }

@@ -49,7 +49,7 @@ impl Service {
     async fn read<T: Send + 'static>(
         &self,
         min_applied_index: u64,
-        answer: impl FnOnce(&Hub, &State) -> Result<T, Status> + Send + 'static,
+        answer: impl FnOnce(&Hub, &FleetState) -> Result<T, Status> + Send + 'static,
     ) -> Result<Response<T>, Status> {
         // Who has seen nothing yet shall see what others were answered before.
         let (min_applied_index, is_old) = match min_applied_index {
@@ -129,7 +129,7 @@ impl Control for Service {
             tokio::select! {
                 () = this.keep_answering(request, &out) => {}
                 // Nothing would change here any more, and look like a quiet fleet. Whoever is gone needs no reason.
-                () = this.hub.replicas.clone().forsaken() => {
+                () = this.hub.replicas.clone().isolated() => {
                     let _ = out.send(Err(Status::unavailable("this replica is cut off from the leader; watch at another"))).await;
                 }
             }
@@ -176,7 +176,7 @@ impl Service {
     /// Answers at each change, at most once in `limits::WATCH_MILLIS_MIN`, until the client goes
     /// or the hub stops.
     async fn keep_answering(&self, request: StatusRequest, out: &mpsc::Sender<Result<StatusResponse, Status>>) {
-        let (mut applied, mut memory) = (self.hub.applied.clone(), self.hub.node.changes());
+        let (mut applied, mut memory) = (self.hub.applied.clone(), self.hub.status.changes());
         let mut stop = self.hub.stop.clone();
         loop {
             let start = Instant::now();

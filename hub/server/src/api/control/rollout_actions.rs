@@ -11,7 +11,7 @@ use proto_wire::control::steer_rollout::Order as Wanted;
 use tonic::Status;
 
 /// The action applies only to the rollout that the operator was shown.
-pub(super) fn deed(
+pub(super) fn action(
     fleet: &Fleet,
     status: &impl Memory,
     request_id: &str,

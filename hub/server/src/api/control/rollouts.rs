@@ -15,11 +15,11 @@ pub(super) fn rollouts(hub: &Hub, fleet: &Fleet, bundles: &[String]) -> Vec<Roll
             return rollout(one);
         };
         let record = fleet.past(bundle, &one.rollout, one.rollout.ended_unix_millis);
-        let record = Some(short(&record, word(&record.state)));
-        let past = one.past.iter().map(|past| short(past, last_word(&past.state))).collect();
+        let record = Some(past_rollout(&record, word(&record.state)));
+        let past = one.past.iter().map(|past| past_rollout(past, last_word(&past.state))).collect();
         Rollout { past, record, ..rollout(one) }
     };
-    status::rollouts(fleet, &*hub.node, bundles).into_iter().map(convert).collect()
+    status::rollouts(fleet, &*hub.status, bundles).into_iter().map(convert).collect()
 }
 
 fn rollout(view: RolloutView) -> Rollout {
@@ -35,13 +35,13 @@ fn rollout(view: RolloutView) -> Rollout {
         commit: rollout.commit.clone(),
         goal: rollout.goal.0.to_vec().into(),
         state: word(&rollout.state).into(),
-        said: who(&rollout.state),
+        said: stopped_by(&rollout.state),
         failed_wave,
         back: rollout.is_back,
         next: has_next,
         pinned: pinned.as_ref().map(|(release, _)| release.to_string()).unwrap_or_default(),
-        pinned_by: pinned.map(|(_, by)| said(&by)),
-        expedited: rollout.expedited.as_ref().map(said),
+        pinned_by: pinned.map(|(_, by)| attribution(&by)),
+        expedited: rollout.expedited.as_ref().map(attribution),
         impaired: is_impaired,
         clusters,
         well,
@@ -84,19 +84,19 @@ fn wave(view: WaveView) -> Wave {
         shut: view.shut,
         held: view.held,
         began_unix_millis: view.began_unix_millis,
-        approved: view.approved.as_ref().map(said),
+        approved: view.approved.as_ref().map(attribution),
         troubles: troubles.collect(),
         troubles_more: view.troubles_more,
     }
 }
 
-fn short(past: &Past, state: &str) -> PastRollout {
+fn past_rollout(past: &Past, state: &str) -> PastRollout {
     let failed =
         |one: &Failed| control::Trouble { cluster: one.0.clone(), failed: true, message: one.why(), awaited: false };
     let wave = |wave: &hub_core::state::PastWave| PastWave {
         title: wave.title.clone(),
         began_unix_millis: wave.began_unix_millis,
-        approved: wave.approved.as_ref().map(said),
+        approved: wave.approved.as_ref().map(attribution),
         ended_unix_millis: wave.ended_unix_millis,
     };
     PastRollout {
@@ -104,7 +104,7 @@ fn short(past: &Past, state: &str) -> PastRollout {
         release: past.release.to_string(),
         back: past.is_back,
         state: state.into(),
-        said: who(&past.state),
+        said: stopped_by(&past.state),
         ended_unix_millis: past.ended_unix_millis,
         waves: past.waves.iter().map(wave).collect(),
         moved: past.moved,
@@ -114,13 +114,13 @@ fn short(past: &Past, state: &str) -> PastRollout {
     }
 }
 
-fn who(state: &State) -> Option<control::Said> {
+fn stopped_by(state: &State) -> Option<control::Said> {
     match state {
-        State::Paused(by) | State::Aborted(by) => Some(said(by)),
+        State::Paused(by) | State::Aborted(by) => Some(attribution(by)),
         State::Running | State::Failed(_) | State::Done => None,
     }
 }
 
-fn said(Said { who, why }: &Said) -> control::Said {
+fn attribution(Said { who, why }: &Said) -> control::Said {
     control::Said { who: who.clone(), why: why.clone() }
 }

@@ -17,11 +17,11 @@ use tonic::Status;
 
 use crate::app::Hub;
 use crate::leader::Defects;
-use crate::sources::ROOT;
+use crate::sources::ROOT_SOURCE;
 use crate::storage::state_machine::State;
 
-pub(super) fn status(hub: &Hub, state: &State, request: &wire::StatusRequest) -> wire::StatusResponse {
-    let clusters = status::clusters(state.fleet(), &*hub.node, &request.clusters, &request.bundles);
+pub(super) fn status(hub: &Hub, state: &FleetState, request: &wire::StatusRequest) -> wire::StatusResponse {
+    let clusters = status::clusters(state.fleet(), &*hub.status, &request.clusters, &request.bundles);
     wire::StatusResponse {
         applied_index: state.index,
         sources: sources(hub, state.fleet()),
@@ -40,13 +40,13 @@ fn recovery(fleet: &Fleet) -> Option<wire::Recovery> {
 
 pub(super) fn explain(
     hub: &Hub,
-    state: &State,
+    state: &FleetState,
     request: &wire::ExplainRequest,
 ) -> Result<wire::ExplainResponse, Status> {
     let fleet = state.fleet();
     let bundles: Vec<String> = Some(&request.bundle).filter(|name| !name.is_empty()).into_iter().cloned().collect();
     let only = std::slice::from_ref(&request.cluster);
-    let found = status::clusters(fleet, &*hub.node, only, &bundles).pop();
+    let found = status::clusters(fleet, &*hub.status, only, &bundles).pop();
     let (Some(view), Some(known)) = (found, fleet.clusters.get(&request.cluster)) else {
         return Err(Status::not_found(format!(
             "cluster {:?} not found; list clusters with `drover cluster list`",
@@ -65,16 +65,16 @@ pub(super) fn explain(
     Ok(wire::ExplainResponse { applied_index: state.index, cluster: Some(cluster(view)), variables, notes })
 }
 
-pub(super) fn get(hub: &Hub, state: &State, request: &wire::GetRequest) -> Result<wire::GetResponse, Status> {
+pub(super) fn get(hub: &Hub, state: &FleetState, request: &wire::GetRequest) -> Result<wire::GetResponse, Status> {
     let fleet = state.fleet();
     let mut response = wire::GetResponse { applied_index: state.index, ..Default::default() };
     match &request.what {
         Some(What::Clusters(_)) => {
-            let all = status::clusters(fleet, &*hub.node, &[], &[]);
+            let all = status::clusters(fleet, &*hub.status, &[], &[]);
             response.clusters = all.into_iter().map(cluster).collect();
         }
         Some(What::Bundles(_)) => {
-            response.bundles = status::bundles(fleet, &*hub.node).into_iter().map(summary).collect();
+            response.bundles = status::bundles(fleet, &*hub.status).into_iter().map(summary).collect();
         }
         Some(What::Sources(_)) => response.sources = sources(hub, fleet),
         Some(What::Tokens(_)) => response.tokens = tokens(fleet),
@@ -97,12 +97,12 @@ pub(super) fn get(hub: &Hub, state: &State, request: &wire::GetRequest) -> Resul
     Ok(response)
 }
 
-fn replicas(hub: &Hub, state: &State) -> Vec<wire::Replica> {
+fn replicas(hub: &Hub, state: &FleetState) -> Vec<wire::Replica> {
     let (own_id, leader) = (hub.replicas.own_id(), *hub.replicas.leader().borrow());
     let view = |member: Member| {
         let is_own = member.id == own_id;
-        let progress = hub.node.others().heard(member.id);
-        let here = || (state.index, hub.node.attached() as u64);
+        let progress = hub.status.remote().progress(member.id);
+        let here = || (state.index, hub.status.attached() as u64);
         let (applied_index, clusters) = if is_own { here() } else { progress.unwrap_or_default() };
         wire::Replica {
             replica: member.id,
@@ -234,16 +234,16 @@ fn sources(hub: &Hub, fleet: &Fleet) -> Vec<wire::Source> {
             url: source.url.clone(),
             r#ref: source.reference.clone(),
             path: source.path.clone(),
-            error: hub.node.source_error(name).unwrap_or_default(),
+            error: hub.status.source_error(name).unwrap_or_default(),
             rewind_commit: source.rewind.as_ref().map(|rewind| rewind.commit.clone()).unwrap_or_default(),
             defects_more: found.more,
-            fetched_unix_millis: hub.node.fetched_unix_millis(name).unwrap_or_default(),
+            fetched_unix_millis: hub.status.fetched_unix_millis(name).unwrap_or_default(),
         }
     });
     // Also list declared sources that could not be added to the log, with their errors.
-    let others = hub.node.source_names().into_iter().filter(|name| !fleet.sources.contains_key(name));
+    let others = hub.status.source_names().into_iter().filter(|name| !fleet.sources.contains_key(name));
     let others = others.filter_map(|source| {
-        let error = hub.node.source_error(&source)?;
+        let error = hub.status.source_error(&source)?;
         Some(wire::Source { source, error, ..wire::Source::default() })
     });
     sources.chain(others).collect()
@@ -277,8 +277,8 @@ fn variables(hub: &Hub, fleet: &Fleet, name: &str, known: &Cluster, view: &Clust
     let decode = |source: &Source| Catalog::decode(&hub.bodies.get(&source.head.as_ref()?.catalog)?).ok();
     let catalogs: BTreeMap<&str, Catalog> =
         fleet.sources.iter().filter_map(|(name, source)| Some((&**name, decode(source)?))).collect();
-    let others = catalogs.iter().filter(|(name, _)| **name != ROOT).map(|(_, catalog)| catalog);
-    let common = Common::of(catalogs.get(ROOT).into_iter().chain(others));
+    let others = catalogs.iter().filter(|(name, _)| **name != ROOT_SOURCE).map(|(_, catalog)| catalog);
+    let common = Common::of(catalogs.get(ROOT_SOURCE).into_iter().chain(others));
     let mut out = Vec::new();
     for one in &view.bundles {
         let Some(catalog) = one.bundle.split('/').next().and_then(|name| catalogs.get(name)) else {

@@ -11,14 +11,14 @@ use zeroize::Zeroizing;
 
 use super::payload::{self, Event, Push};
 use super::repository::{Repository, follows};
-use super::verify::{Proof, Provider};
+use super::verify::{Provider, Signature};
 
 /// How much of a sender's text a response may echo.
-const WORDS_CHARS: usize = 60;
+const ECHO_CHARS_MAX: usize = 60;
 
 /// A source that a webhook can trigger.
 #[derive(Debug)]
-pub(super) struct Known {
+pub(super) struct Candidate {
     pub(super) name: String,
     pub(super) url: String,
     pub(super) reference: String,
@@ -30,7 +30,7 @@ pub(super) struct Known {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
     /// A fetch was triggered.
-    Poked,
+    Triggered,
     Ping,
     /// No source follows the pushed ref.
     Unmatched,
@@ -43,12 +43,12 @@ pub enum Outcome {
     TooSlow,
     TooMany,
     /// There is no leader to fetch the sources.
-    Leaderless,
+    NoLeader,
 }
 
 impl Outcome {
     const ALL: [Self; 10] = [
-        Self::Poked,
+        Self::Triggered,
         Self::Ping,
         Self::Unmatched,
         Self::Ignored,
@@ -57,7 +57,7 @@ impl Outcome {
         Self::TooLarge,
         Self::TooSlow,
         Self::TooMany,
-        Self::Leaderless,
+        Self::NoLeader,
     ];
 
     pub(super) fn named(name: &str) -> Option<Self> {
@@ -68,7 +68,7 @@ impl Outcome {
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
-            Self::Poked => "poked",
+            Self::Triggered => "poked",
             Self::Ping => "ping",
             Self::Unmatched => "unmatched",
             Self::Ignored => "ignored",
@@ -77,13 +77,13 @@ impl Outcome {
             Self::TooLarge => "tooLarge",
             Self::TooSlow => "tooSlow",
             Self::TooMany => "tooMany",
-            Self::Leaderless => "leaderless",
+            Self::NoLeader => "leaderless",
         }
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Answer {
+pub(super) struct Reply {
     pub(super) status: StatusCode,
     pub(super) outcome: Outcome,
     /// The sources to fetch.
@@ -91,7 +91,7 @@ pub(super) struct Answer {
     pub(super) message: String,
 }
 
-impl Answer {
+impl Reply {
     pub(super) fn new(status: StatusCode, outcome: Outcome, message: impl Into<String>) -> Self {
         Self { status, outcome, sources: Vec::new(), message: message.into() }
     }
@@ -111,34 +111,36 @@ impl Answer {
 }
 
 /// A secret authorizes only the sources that are configured with it.
-pub(super) fn decide(provider: Provider, headers: &HeaderMap, body: &[u8], known: &[Known]) -> Answer {
-    let Some(proof) = Proof::of(provider, headers) else { return Answer::refused() };
+pub(super) fn decide(provider: Provider, headers: &HeaderMap, body: &[u8], candidates: &[Candidate]) -> Reply {
+    let Some(signature) = Signature::of(provider, headers) else { return Reply::refused() };
     // Try each distinct secret once: every attempt hashes the whole body.
-    let secrets: BTreeSet<&str> = known.iter().flat_map(|one| &one.secrets).map(|secret| secret.as_str()).collect();
-    let valid: BTreeSet<&str> = secrets.into_iter().filter(|secret| proof.is_good(secret, body)).collect();
-    let is_authorized = |one: &&Known| one.secrets.iter().any(|secret| valid.contains(secret.as_str()));
-    let authorized: Vec<&Known> = known.iter().filter(is_authorized).collect();
+    let secrets: BTreeSet<&str> =
+        candidates.iter().flat_map(|one| &one.secrets).map(|secret| secret.as_str()).collect();
+    let valid: BTreeSet<&str> = secrets.into_iter().filter(|secret| signature.verify(secret, body)).collect();
+    let is_authorized = |one: &&Candidate| one.secrets.iter().any(|secret| valid.contains(secret.as_str()));
+    let authorized: Vec<&Candidate> = candidates.iter().filter(is_authorized).collect();
     if authorized.is_empty() {
-        return Answer::refused();
+        return Reply::refused();
     }
     match payload::read(provider, headers, body) {
-        Err(message) => Answer::new(StatusCode::BAD_REQUEST, Outcome::Invalid, message),
+        Err(message) => Reply::new(StatusCode::BAD_REQUEST, Outcome::Invalid, message),
         Ok(Event::Ping) => {
-            Answer::new(StatusCode::OK, Outcome::Ping, "the signature is valid; push events will trigger a fetch")
+            Reply::new(StatusCode::OK, Outcome::Ping, "the signature is valid; push events will trigger a fetch")
         }
         Ok(Event::Other(kind)) => {
-            let message = format!("ignored event {}; only push events are needed", shown(&kind));
-            Answer::new(StatusCode::ACCEPTED, Outcome::Ignored, message)
+            let message = format!("ignored event {}; only push events are needed", sanitize(&kind));
+            Reply::new(StatusCode::ACCEPTED, Outcome::Ignored, message)
         }
         Ok(Event::Push(push)) => pushed(&push, &authorized),
     }
 }
 
-fn pushed(push: &Push, authorized: &[&Known]) -> Answer {
-    let of_repository = |one: &&&Known| Repository::of(&one.url).is_some_and(|url| push.repositories.contains(&url));
+fn pushed(push: &Push, authorized: &[&Candidate]) -> Reply {
+    let of_repository =
+        |one: &&&Candidate| Repository::of(&one.url).is_some_and(|url| push.repositories.contains(&url));
     let same: Vec<_> = authorized.iter().filter(of_repository).collect();
     let branch = push.default_branch.as_deref();
-    let is_followed = |one: &Known| push.refs.iter().any(|pushed| follows(&one.reference, pushed, branch));
+    let is_followed = |one: &Candidate| push.refs.iter().any(|pushed| follows(&one.reference, pushed, branch));
     let sources: Vec<String> = same.iter().filter(|one| is_followed(one)).map(|one| one.name.clone()).collect();
     let message = match (same.is_empty(), sources.is_empty()) {
         (true, _) => {
@@ -148,12 +150,12 @@ fn pushed(push: &Push, authorized: &[&Known]) -> Answer {
         (false, true) => "no source follows that ref",
         (false, false) => "fetch triggered",
     };
-    let outcome = if sources.is_empty() { Outcome::Unmatched } else { Outcome::Poked };
-    Answer { sources, ..Answer::new(StatusCode::ACCEPTED, outcome, message) }
+    let outcome = if sources.is_empty() { Outcome::Unmatched } else { Outcome::Triggered };
+    Reply { sources, ..Reply::new(StatusCode::ACCEPTED, outcome, message) }
 }
 
-fn shown(text: &str) -> String {
-    text.chars().filter(|one| !one.is_control()).take(WORDS_CHARS).collect()
+fn sanitize(text: &str) -> String {
+    text.chars().filter(|one| !one.is_control()).take(ECHO_CHARS_MAX).collect()
 }
 
 #[cfg(test)]
@@ -163,20 +165,20 @@ mod tests {
 
     use super::*;
 
-    fn known(name: &str, url: &str, reference: &str, secret: &str) -> Known {
+    fn candidates(name: &str, url: &str, reference: &str, secret: &str) -> Candidate {
         let secrets = vec![secret.to_owned().into()];
-        Known { name: name.into(), url: url.into(), reference: reference.into(), secrets }
+        Candidate { name: name.into(), url: url.into(), reference: reference.into(), secrets }
     }
 
-    fn sources() -> Vec<Known> {
+    fn sources() -> Vec<Candidate> {
         vec![
-            known("main", "https://git.example.com/acme/fleet.git", "main", "root"),
-            known("next", "git@git.example.com:acme/fleet.git", "next", "root"),
-            known("team", "https://git.example.com/acme/fleet", "main", "team"),
+            candidates("main", "https://git.example.com/acme/fleet.git", "main", "root"),
+            candidates("next", "git@git.example.com:acme/fleet.git", "next", "root"),
+            candidates("team", "https://git.example.com/acme/fleet", "main", "team"),
         ]
     }
 
-    fn push(secret: &str, event: &str, body: &str) -> Answer {
+    fn push(secret: &str, event: &str, body: &str) -> Reply {
         let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), body.as_bytes());
         let mut headers = HeaderMap::new();
         headers.insert("x-hub-signature-256", format!("sha256={}", hex::encode(tag)).parse().unwrap());
@@ -203,18 +205,18 @@ mod tests {
     fn invalid_signatures_all_get_the_same_response() {
         let other = MAIN.replace("acme", "else");
         for (event, body) in [("push", MAIN), ("push", &*other), ("push", "{"), ("ping", "{}"), ("issues", "{}")] {
-            assert_eq!(push("guess", event, body), Answer::refused(), "{event}");
-            assert_eq!(push("", event, body), Answer::refused(), "{event}");
+            assert_eq!(push("guess", event, body), Reply::refused(), "{event}");
+            assert_eq!(push("", event, body), Reply::refused(), "{event}");
         }
         let unsigned = decide(Provider::Github, &HeaderMap::new(), MAIN.as_bytes(), &sources());
-        assert_eq!(unsigned, Answer::refused());
+        assert_eq!(unsigned, Reply::refused());
         // An empty secret never matches, not even a signature made with an empty key.
         let mut bare = sources();
         bare.iter_mut().for_each(|one| one.secrets = vec![String::new().into()]);
         let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b""), MAIN.as_bytes());
         let mut headers = HeaderMap::new();
         headers.insert("x-hub-signature-256", format!("sha256={}", hex::encode(tag)).parse().unwrap());
-        assert_eq!(decide(Provider::Github, &headers, MAIN.as_bytes(), &bare), Answer::refused());
+        assert_eq!(decide(Provider::Github, &headers, MAIN.as_bytes(), &bare), Reply::refused());
     }
 
     #[test]
@@ -225,11 +227,11 @@ mod tests {
             ("push", "{", 400, "invalid"),
             ("star", "{}", 202, "ignored"),
         ] {
-            let answer = push("root", event, body);
-            let text = answer.text();
+            let reply = push("root", event, body);
+            let text = reply.text();
             let json: serde_json::Value = serde_json::from_str(&text).unwrap();
             assert!(text.ends_with('\n') && text.lines().count() == 1, "{text}");
-            assert_eq!((answer.status.as_u16(), json["outcome"].as_str()), (status, Some(outcome)), "{text}");
+            assert_eq!((reply.status.as_u16(), json["outcome"].as_str()), (status, Some(outcome)), "{text}");
         }
     }
 }

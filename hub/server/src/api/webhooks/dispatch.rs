@@ -10,58 +10,58 @@ use tokio::task::spawn_blocking;
 use tonic::Status;
 use tracing::{debug, error, warn};
 
-use super::decide::{Answer, Known, Outcome, decide};
+use super::decide::{Candidate, Outcome, Reply, decide};
 use super::secret;
 use super::verify::Provider;
 use crate::app::Hub;
-use crate::sources::Followed;
+use crate::sources::Trigger;
 
 /// Limits concurrent verifications: each one hashes the whole body once per secret.
-static DECIDING: Semaphore = Semaphore::const_new(limits::HOOKS_DECIDED_AT_ONCE_MAX);
+static VERIFICATIONS: Semaphore = Semaphore::const_new(limits::HOOKS_DECIDED_AT_ONCE_MAX);
 
 /// Verifies a webhook and triggers the matching sources. `memory` is the permit for a large body.
-pub(super) async fn look(
+pub(super) async fn handle(
     hub: &Hub,
     provider: Provider,
     headers: HeaderMap,
     body: Bytes,
     memory: Option<OwnedSemaphorePermit>,
-) -> Answer {
-    let followed = hub.pokes.all();
+) -> Reply {
+    let trigger = hub.triggers.all();
     // The semaphore is never closed.
-    let permit = DECIDING.acquire().await.ok();
+    let permit = VERIFICATIONS.acquire().await.ok();
     let decided = spawn_blocking(move || {
         // The blocking task holds the permits, because it outlives a closed connection.
         let _held = (memory, permit);
-        let known: Vec<Known> = followed.iter().map(|one| known(one)).collect();
-        let answer = decide(provider, &headers, &body, &known);
-        followed.iter().filter(|one| answer.sources.contains(&one.name)).for_each(|one| one.poke());
-        answer
+        let candidate: Vec<Candidate> = trigger.iter().map(|one| candidate(one)).collect();
+        let reply = decide(provider, &headers, &body, &candidate);
+        trigger.iter().filter(|one| reply.sources.contains(&one.name)).for_each(|one| one.fire());
+        reply
     });
     decided.await.unwrap_or_else(|_| {
         error!("handling a webhook panicked; this is a bug in drover-hub");
-        Answer::new(StatusCode::INTERNAL_SERVER_ERROR, Outcome::Invalid, "internal error; see the hub's log")
+        Reply::new(StatusCode::INTERNAL_SERVER_ERROR, Outcome::Invalid, "internal error; see the hub's log")
     })
 }
 
 /// Forwards a webhook unchanged to the leader, which verifies it.
-pub(super) async fn ask(hub: &Hub, provider: Provider, headers: &HeaderMap, body: Bytes) -> Answer {
+pub(super) async fn forward(hub: &Hub, provider: Provider, headers: &HeaderMap, body: Bytes) -> Reply {
     let text = |name: &HeaderName| Some((name.to_string(), headers.get(name)?.to_str().ok()?.to_owned()));
     let headers = headers.keys().filter_map(text).collect();
     let request = HookRequest { provider: provider.name().to_owned(), headers, body };
-    let response = hub.replicas.hook(request).await;
+    let response = hub.replicas.forward_webhook(request).await;
     response.as_ref().ok().and_then(read).unwrap_or_else(|| {
         debug!(
             reason = response.err().map(|status| status.message().to_owned()),
             "cannot forward a webhook to the leader"
         );
         let message = "the hub has no leader; redeliver the webhook, or wait for the next poll";
-        Answer::new(StatusCode::SERVICE_UNAVAILABLE, Outcome::Leaderless, message)
+        Reply::new(StatusCode::SERVICE_UNAVAILABLE, Outcome::NoLeader, message)
     })
 }
 
 /// Handles a webhook that another replica forwarded.
-pub async fn brought(hub: &Hub, request: HookRequest) -> Result<HookResponse, Status> {
+pub async fn handle_forwarded(hub: &Hub, request: HookRequest) -> Result<HookResponse, Status> {
     let bad = |what: &str| Status::invalid_argument(format!("forwarded webhook has {what}"));
     let provider = Provider::of(&request.provider).ok_or_else(|| bad("an unknown provider"))?;
     let header = |(name, value): (&String, &String)| {
@@ -69,31 +69,31 @@ pub async fn brought(hub: &Hub, request: HookRequest) -> Result<HookResponse, St
     };
     let headers: Option<HeaderMap> = request.headers.iter().map(header).collect();
     let headers = headers.ok_or_else(|| bad("invalid headers"))?;
-    let Answer { status, outcome, sources, message } = look(hub, provider, headers, request.body, None).await;
+    let Reply { status, outcome, sources, message } = handle(hub, provider, headers, request.body, None).await;
     Ok(HookResponse { status: u32::from(status.as_u16()), outcome: outcome.name().to_owned(), sources, message })
 }
 
-fn read(response: &HookResponse) -> Option<Answer> {
+fn read(response: &HookResponse) -> Option<Reply> {
     let status = StatusCode::from_u16(u16::try_from(response.status).ok()?).ok()?;
-    let answer = Answer::new(status, Outcome::named(&response.outcome)?, &*response.message);
-    Some(Answer { sources: response.sources.clone(), ..answer })
+    let reply = Reply::new(status, Outcome::named(&response.outcome)?, &*response.message);
+    Some(Reply { sources: response.sources.clone(), ..reply })
 }
 
 /// Reads the source's current webhook secrets.
-fn known(followed: &Followed) -> Known {
-    let secrets = followed.hook_secret.as_deref().map_or_else(Vec::new, |path| {
+fn candidate(trigger: &Trigger) -> Candidate {
+    let secrets = trigger.hook_secret.as_deref().map_or_else(Vec::new, |path| {
         let read = secret::read(path);
         // Log only when the state changes, so that unauthenticated requests cannot flood the log.
-        let changed = followed.found(read.is_ok());
+        let changed = trigger.set_secret_readable(read.is_ok());
         read.unwrap_or_else(|error| {
             if changed {
-                warn!(source = followed.name, path = %path.display(), %error, "cannot read the webhook secret");
+                warn!(source = trigger.name, path = %path.display(), %error, "cannot read the webhook secret");
             }
             Vec::new()
         })
     });
-    let (name, url, reference) = (followed.name.clone(), followed.url.clone(), followed.reference.clone());
-    Known { name, url, reference, secrets }
+    let (name, url, reference) = (trigger.name.clone(), trigger.url.clone(), trigger.reference.clone());
+    Candidate { name, url, reference, secrets }
 }
 
 const _: () =

@@ -34,21 +34,21 @@ use tokio_rustls::TlsAcceptor;
 use tracing::{debug, info, warn};
 
 use crate::app::Hub;
-use crate::rate_limit::Rate;
-use decide::Answer;
-use verify::Proof;
+use crate::rate_limit::RateLimiter;
+use decide::Reply;
+use verify::Signature;
 
 pub use decide::Outcome;
-pub use dispatch::brought;
-pub use tls::Files;
+pub use dispatch::handle_forwarded;
+pub use tls::TlsFiles;
 pub use verify::Provider;
 
 /// The path prefix before the provider's name.
 const PREFIX: &str = "/hooks/";
 
-struct Hooks {
+struct WebhookServer {
     hub: Arc<Hub>,
-    rate: Rate,
+    rate: RateLimiter,
     /// Limits how many large bodies are in memory.
     large: Arc<Semaphore>,
     tls: Option<TlsAcceptor>,
@@ -56,17 +56,19 @@ struct Hooks {
 
 /// Serves webhooks until the hub stops, and returns the bound address. Without `tls` it serves plain HTTP, for use
 /// behind a proxy.
-pub async fn serve(hub: Arc<Hub>, address: SocketAddr, tls: Option<Files>) -> anyhow::Result<SocketAddr> {
+pub async fn serve(hub: Arc<Hub>, address: SocketAddr, tls: Option<TlsFiles>) -> anyhow::Result<SocketAddr> {
     let listener = TcpListener::bind(address).await.with_context(|| format!("serve webhooks on {address}"))?;
     let bound = listener.local_addr()?;
     let tls = match tls {
         Some(files) => {
-            let certificate = spawn_blocking(move || tls::Shown::load(files)).await.context("read a certificate")??;
+            let certificate = spawn_blocking(move || tls::ReloadingCertificate::load(files))
+                .await
+                .context("read a certificate")??;
             let config = certificate.config()?;
             let mut stop = hub.stop.clone();
             tokio::spawn(async move {
                 tokio::select! {
-                    () = certificate.keep_fresh() => {}
+                    () = certificate.keep_current() => {}
                     _ = stop.wait_for(|stop| *stop) => {}
                 }
             });
@@ -75,16 +77,16 @@ pub async fn serve(hub: Arc<Hub>, address: SocketAddr, tls: Option<Files>) -> an
         None => None,
     };
     info!(address = %bound, tls = tls.is_some(), "serving webhooks");
-    let rate = Rate::new(limits::HOOKS_PER_SEC_MAX, Instant::now());
+    let rate = RateLimiter::new(limits::HOOKS_PER_SEC_MAX, Instant::now());
     let large = Arc::new(Semaphore::new(limits::HOOKS_LARGE_MAX));
-    let hooks = Hooks { hub, rate, large, tls };
-    tokio::spawn(accept(Arc::new(hooks), listener));
+    let server = WebhookServer { hub, rate, large, tls };
+    tokio::spawn(accept(Arc::new(server), listener));
     Ok(bound)
 }
 
-async fn accept(hooks: Arc<Hooks>, listener: TcpListener) {
+async fn accept(server: Arc<WebhookServer>, listener: TcpListener) {
     let permits = Arc::new(Semaphore::new(limits::HOOK_CONNECTIONS_MAX));
-    let mut stop = hooks.hub.stop.clone();
+    let mut stop = server.hub.stop.clone();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -100,13 +102,13 @@ async fn accept(hooks: Arc<Hooks>, listener: TcpListener) {
             }
         };
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
-            hooks.count(None, Outcome::TooMany);
+            server.count(None, Outcome::TooMany);
             continue;
         };
-        let hooks = Arc::clone(&hooks);
+        let server = Arc::clone(&server);
         tokio::spawn(async move {
             let limit = Duration::from_secs(limits::HOOK_SECS_MAX);
-            if timeout(limit, connection(hooks, socket)).await.is_err() {
+            if timeout(limit, connection(server, socket)).await.is_err() {
                 debug!("webhook connection timed out");
             }
             drop(permit);
@@ -114,20 +116,20 @@ async fn accept(hooks: Arc<Hooks>, listener: TcpListener) {
     }
 }
 
-async fn connection(hooks: Arc<Hooks>, socket: TcpStream) {
-    match hooks.tls.clone() {
+async fn connection(server: Arc<WebhookServer>, socket: TcpStream) {
+    match server.tls.clone() {
         Some(acceptor) => match acceptor.accept(socket).await {
-            Ok(stream) => http(hooks, stream).await,
+            Ok(stream) => http(server, stream).await,
             Err(error) => debug!(%error, "webhook TLS handshake failed"),
         },
-        None => http(hooks, socket).await,
+        None => http(server, socket).await,
     }
 }
 
-async fn http(hooks: Arc<Hooks>, stream: impl AsyncRead + AsyncWrite + Unpin) {
+async fn http(server: Arc<WebhookServer>, stream: impl AsyncRead + AsyncWrite + Unpin) {
     let service = service_fn(move |request| {
-        let hooks = Arc::clone(&hooks);
-        async move { Ok::<_, Infallible>(respond(&hooks.answer(request).await)) }
+        let server = Arc::clone(&server);
+        async move { Ok::<_, Infallible>(respond(&server.reply(request).await)) }
     });
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())
@@ -139,12 +141,12 @@ async fn http(hooks: Arc<Hooks>, stream: impl AsyncRead + AsyncWrite + Unpin) {
     }
 }
 
-fn respond(answer: &Answer) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(Bytes::from(answer.text())));
-    *response.status_mut() = answer.status;
+fn respond(reply: &Reply) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::new(Bytes::from(reply.text())));
+    *response.status_mut() = reply.status;
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, header::HeaderValue::from_static("application/json"));
-    match answer.status {
+    match reply.status {
         StatusCode::METHOD_NOT_ALLOWED => {
             headers.insert(header::ALLOW, header::HeaderValue::from_static("POST"));
         }
@@ -156,19 +158,19 @@ fn respond(answer: &Answer) -> Response<Full<Bytes>> {
     response
 }
 
-impl Hooks {
-    async fn answer(&self, request: Request<Incoming>) -> Answer {
+impl WebhookServer {
+    async fn reply(&self, request: Request<Incoming>) -> Reply {
         let provider = request.uri().path().strip_prefix(PREFIX).and_then(Provider::of);
-        let answer = match provider {
+        let reply = match provider {
             Some(provider) => self.hook(provider, request).await.unwrap_or_else(|refusal| refusal),
             None => {
                 let message = "unknown path; use /hooks/github, /hooks/gitlab or /hooks/gitea";
-                Answer::new(StatusCode::NOT_FOUND, Outcome::Invalid, message)
+                Reply::new(StatusCode::NOT_FOUND, Outcome::Invalid, message)
             }
         };
-        self.count(provider, answer.outcome);
-        debug!(?provider, outcome = answer.outcome.name(), "received a webhook");
-        answer
+        self.count(provider, reply.outcome);
+        debug!(?provider, outcome = reply.outcome.name(), "received a webhook");
+        reply
     }
 
     fn count(&self, provider: Option<Provider>, outcome: Outcome) {
@@ -176,42 +178,42 @@ impl Hooks {
     }
 
     /// `Err` is the response to a request that was rejected before verification.
-    async fn hook(&self, provider: Provider, request: Request<Incoming>) -> Result<Answer, Answer> {
+    async fn hook(&self, provider: Provider, request: Request<Incoming>) -> Result<Reply, Reply> {
         if request.method() != Method::POST {
             let message = "webhooks must use POST";
-            return Err(Answer::new(StatusCode::METHOD_NOT_ALLOWED, Outcome::Invalid, message));
+            return Err(Reply::new(StatusCode::METHOD_NOT_ALLOWED, Outcome::Invalid, message));
         }
         if is_form(request.headers()) {
             let message = "form-encoded bodies are not supported; set the webhook's content type to application/json";
-            return Err(Answer::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, Outcome::Invalid, message));
+            return Err(Reply::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, Outcome::Invalid, message));
         }
         // Do not read the body of a request without a signature header.
-        if Proof::of(provider, request.headers()).is_none() {
-            return Err(Answer::refused());
+        if Signature::of(provider, request.headers()).is_none() {
+            return Err(Reply::refused());
         }
         // Only requests with a signature count against the rate limit, so that junk traffic does not block real
         // webhooks.
         if !self.rate.take(Instant::now()) {
             let message = "too many webhooks; try again";
-            return Err(Answer::new(StatusCode::TOO_MANY_REQUESTS, Outcome::TooMany, message));
+            return Err(Reply::new(StatusCode::TOO_MANY_REQUESTS, Outcome::TooMany, message));
         }
         let (head, body) = request.into_parts();
         let limit = Duration::from_secs(limits::HOOK_BODY_SECS_MAX);
         let (body, permits) = timeout(limit, self.read(body)).await.map_err(|_| {
             let message = format!("the body did not arrive within {} seconds", limits::HOOK_BODY_SECS_MAX);
-            Answer::new(StatusCode::REQUEST_TIMEOUT, Outcome::TooSlow, message)
+            Reply::new(StatusCode::REQUEST_TIMEOUT, Outcome::TooSlow, message)
         })??;
         if self.hub.replicas.leads() {
-            return Ok(dispatch::look(&self.hub, provider, head.headers, body.freeze(), permits).await);
+            return Ok(dispatch::handle(&self.hub, provider, head.headers, body.freeze(), permits).await);
         }
-        Ok(dispatch::ask(&self.hub, provider, &head.headers, body.freeze()).await)
+        Ok(dispatch::forward(&self.hub, provider, &head.headers, body.freeze()).await)
     }
 
     /// Reads the body. A large one comes with its memory permit.
-    async fn read(&self, mut body: Incoming) -> Result<(BytesMut, Option<OwnedSemaphorePermit>), Answer> {
+    async fn read(&self, mut body: Incoming) -> Result<(BytesMut, Option<OwnedSemaphorePermit>), Reply> {
         let too_large = || {
             let message = format!("the body is larger than {} bytes", limits::HOOK_BYTES_MAX);
-            Answer::new(StatusCode::PAYLOAD_TOO_LARGE, Outcome::TooLarge, message)
+            Reply::new(StatusCode::PAYLOAD_TOO_LARGE, Outcome::TooLarge, message)
         };
         if body.size_hint().lower() > limits::HOOK_BYTES_MAX as u64 {
             return Err(too_large());
@@ -219,7 +221,7 @@ impl Hooks {
         let (mut read, mut permits) = (BytesMut::new(), None);
         while let Some(frame) = body.frame().await {
             let frame =
-                frame.map_err(|_| Answer::new(StatusCode::BAD_REQUEST, Outcome::Invalid, "the body is truncated"))?;
+                frame.map_err(|_| Reply::new(StatusCode::BAD_REQUEST, Outcome::Invalid, "the body is truncated"))?;
             let Some(data) = frame.data_ref() else { continue };
             if read.len() + data.len() > limits::HOOK_BYTES_MAX {
                 return Err(too_large());
@@ -228,7 +230,7 @@ impl Hooks {
             if read.len() > limits::HOOK_SMALL_BYTES_MAX && permits.is_none() {
                 permits = Some(Arc::clone(&self.large).try_acquire_owned().map_err(|_| {
                     let message = "too many large webhooks are in progress; try again";
-                    Answer::new(StatusCode::SERVICE_UNAVAILABLE, Outcome::TooMany, message)
+                    Reply::new(StatusCode::SERVICE_UNAVAILABLE, Outcome::TooMany, message)
                 })?);
             }
         }

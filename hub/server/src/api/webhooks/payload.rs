@@ -38,14 +38,14 @@ struct Payload {
     #[serde(default)]
     event_name: Option<String>,
     #[serde(default)]
-    repository: Names,
+    repository: RepositoryUrls,
     #[serde(default)]
-    project: Names,
+    project: RepositoryUrls,
 }
 
 /// The fields in which the providers send a repository's URLs.
 #[derive(Default, Deserialize)]
-struct Names {
+struct RepositoryUrls {
     #[serde(default)]
     clone_url: Option<String>,
     #[serde(default)]
@@ -66,7 +66,7 @@ struct Names {
     default_branch: Option<String>,
 }
 
-impl Names {
+impl RepositoryUrls {
     fn urls(&self) -> impl Iterator<Item = &str> {
         let all = [
             &self.clone_url,

@@ -14,19 +14,19 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tracing::{info, warn};
 
 #[derive(Clone, Debug)]
-pub struct Files {
+pub struct TlsFiles {
     pub certificate: PathBuf,
     pub key: PathBuf,
 }
 
 #[derive(Debug)]
-pub(super) struct Shown {
-    files: Files,
+pub(super) struct ReloadingCertificate {
+    files: TlsFiles,
     key: RwLock<Arc<CertifiedKey>>,
 }
 
-impl Shown {
-    pub(super) fn load(files: Files) -> anyhow::Result<Arc<Self>> {
+impl ReloadingCertificate {
+    pub(super) fn load(files: TlsFiles) -> anyhow::Result<Arc<Self>> {
         let key = RwLock::new(Arc::new(files.read()?));
         Ok(Arc::new(Self { files, key }))
     }
@@ -43,12 +43,12 @@ impl Shown {
     }
 
     /// Reloads the files periodically.
-    pub(super) async fn keep_fresh(self: Arc<Self>) {
+    pub(super) async fn keep_current(self: Arc<Self>) {
         loop {
             tokio::time::sleep(Duration::from_secs(limits::CERTIFICATE_CHECK_SECS)).await;
             let files = self.files.clone();
             match tokio::task::spawn_blocking(move || files.read()).await {
-                Ok(Ok(read)) => self.exchange(read),
+                Ok(Ok(read)) => self.replace(read),
                 // Keep serving the previous certificate, which may still be valid.
                 Ok(Err(error)) => warn!("{error:#}"),
                 Err(_) => return,
@@ -56,7 +56,7 @@ impl Shown {
         }
     }
 
-    fn exchange(&self, read: CertifiedKey) {
+    fn replace(&self, read: CertifiedKey) {
         let mut key = self.key.write().unwrap_or_else(PoisonError::into_inner);
         if key.cert != read.cert {
             *key = Arc::new(read);
@@ -65,13 +65,13 @@ impl Shown {
     }
 }
 
-impl ResolvesServerCert for Shown {
+impl ResolvesServerCert for ReloadingCertificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(Arc::clone(&self.key.read().unwrap_or_else(PoisonError::into_inner)))
     }
 }
 
-impl Files {
+impl TlsFiles {
     fn read(&self) -> anyhow::Result<CertifiedKey> {
         let at = |path: &Path| format!("--hooks-tls {}", path.display());
         let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_file_iter(&self.certificate)

@@ -35,7 +35,7 @@ impl Provider {
 
 /// The credential that a request carries.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Proof {
+pub(super) enum Signature {
     /// HMAC-SHA256 of the body.
     Body(Vec<u8>),
     /// The secret itself.
@@ -49,7 +49,7 @@ pub(super) enum Proof {
     },
 }
 
-impl Proof {
+impl Signature {
     /// `None` if the headers contain no well-formed signature.
     pub(super) fn of(provider: Provider, headers: &HeaderMap) -> Option<Self> {
         let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
@@ -69,7 +69,7 @@ impl Proof {
     }
 
     /// Whether the sender knows `secret`. Compares in constant time.
-    pub(super) fn is_good(&self, secret: &str, body: &[u8]) -> bool {
+    pub(super) fn verify(&self, secret: &str, body: &[u8]) -> bool {
         // Anyone can sign with an empty secret.
         if secret.is_empty() {
             return false;
@@ -99,35 +99,35 @@ impl Proof {
 mod tests {
     use super::*;
 
-    fn proof(provider: Provider, headers: &[(&'static str, &str)]) -> Option<Proof> {
+    fn signature(provider: Provider, headers: &[(&'static str, &str)]) -> Option<Signature> {
         let headers: HeaderMap =
             headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
-        Proof::of(provider, &headers)
+        Signature::of(provider, &headers)
     }
 
     #[test]
     fn accepts_githubs_documented_example() {
         let tag = "sha256=757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";
-        let signature = proof(Provider::Github, &[("x-hub-signature-256", tag)]).unwrap();
-        assert!(signature.is_good("It's a Secret to Everybody", b"Hello, World!"));
-        assert!(!signature.is_good("It's a Secret to Everybody", b"Hello, World?"));
-        assert!(!signature.is_good("another", b"Hello, World!"));
+        let signature = signature(Provider::Github, &[("x-hub-signature-256", tag)]).unwrap();
+        assert!(signature.verify("It's a Secret to Everybody", b"Hello, World!"));
+        assert!(!signature.verify("It's a Secret to Everybody", b"Hello, World?"));
+        assert!(!signature.verify("another", b"Hello, World!"));
     }
 
     #[test]
     fn accepts_gitea_and_forgejo_hex_signatures() {
         let tag = "757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";
         for name in ["x-gitea-signature", "x-forgejo-signature"] {
-            let signature = proof(Provider::Gitea, &[(name, tag)]).unwrap();
-            assert!(signature.is_good("It's a Secret to Everybody", b"Hello, World!"), "{name}");
+            let signature = signature(Provider::Gitea, &[(name, tag)]).unwrap();
+            assert!(signature.verify("It's a Secret to Everybody", b"Hello, World!"), "{name}");
         }
     }
 
     #[test]
     fn accepts_gitlab_token_and_standard_webhooks_signature() {
-        let plain = proof(Provider::Gitlab, &[("x-gitlab-token", "s3cret")]).unwrap();
-        assert!(plain.is_good("s3cret", b"whatever"));
-        assert!(!plain.is_good("s3cre", b"") && !plain.is_good("", b"") && !plain.is_good("whsec_s3cret", b""));
+        let plain = signature(Provider::Gitlab, &[("x-gitlab-token", "s3cret")]).unwrap();
+        assert!(plain.verify("s3cret", b"whatever"));
+        assert!(!plain.verify("s3cre", b"") && !plain.verify("", b"") && !plain.verify("whsec_s3cret", b""));
         // The example from the specification.
         let headers = [
             ("webhook-id", "msg_p5jXN8AQM9LWM0D4loKWxJek"),
@@ -137,12 +137,12 @@ mod tests {
                 "v1,bm9ldHUjKzFob2VudXRob2VodWUzMjRvdWVvdW9ldQo= v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=",
             ),
         ];
-        let signed = proof(Provider::Gitlab, &headers).unwrap();
+        let signed = signature(Provider::Gitlab, &headers).unwrap();
         let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
-        assert!(signed.is_good(secret, br#"{"test": 2432232314}"#));
-        assert!(!signed.is_good(secret, br#"{"test": 2432232315}"#));
-        assert!(!signed.is_good("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", br#"{"test": 2432232314}"#));
-        assert_eq!(proof(Provider::Gitlab, &headers[1..]), None, "the id is required");
+        assert!(signed.verify(secret, br#"{"test": 2432232314}"#));
+        assert!(!signed.verify(secret, br#"{"test": 2432232315}"#));
+        assert!(!signed.verify("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", br#"{"test": 2432232314}"#));
+        assert_eq!(signature(Provider::Gitlab, &headers[1..]), None, "the id is required");
     }
 
     #[test]
@@ -155,9 +155,9 @@ mod tests {
             (Provider::Gitea, vec![("x-gitlab-token", "s")]),
             (Provider::Gitlab, vec![("x-gitea-signature", "00")]),
         ] {
-            assert_eq!(proof(provider, &headers), None, "{headers:?}");
+            assert_eq!(signature(provider, &headers), None, "{headers:?}");
         }
-        let short = proof(Provider::Github, &[("x-hub-signature-256", "sha256=")]).unwrap();
-        assert!(!short.is_good("s", b""));
+        let short = signature(Provider::Github, &[("x-hub-signature-256", "sha256=")]).unwrap();
+        assert!(!short.verify("s", b""));
     }
 }
