@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, anyhow};
 use futures::future::select_all;
@@ -13,80 +13,55 @@ use hub_git::Fetcher;
 use hub_raft::Options;
 use hub_render::{Charts, Programs, Renderer, Tool};
 use hub_store::{SealingKey, Store};
-use proto_model::{limits, token::is_address};
+use proto_model::limits;
+use proto_model::token::is_address;
 use proto_wire::control::control_server::ControlServer;
 use proto_wire::enroll::enroll_server::EnrollServer;
 use proto_wire::peer::admission_server::AdmissionServer;
 use proto_wire::peer::peer_server::PeerServer;
 use proto_wire::sync::sync_server::SyncServer;
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
-use tonic::Status;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tracing::{info, warn};
 
-use crate::api::{control, enroll, webhooks};
+use crate::api::{self, ControlService, EnrollService, LiveDiffs, PeerService, SyncService, WebhookServer, auth};
 use crate::args::Run;
 use crate::identity::{Authority, Identity, hosts};
-use crate::leader::{CommandError, Leader, LeaderHandle};
-use crate::metrics::{self, Metrics};
-use crate::rate_limit::RateLimiter;
-use crate::replicas::{self, Admission, PeerConnections, Replicas};
-use crate::sources::{self, FetchLimiter, Triggers};
-use crate::spokes;
+use crate::leader::{LeaderHandle, LeaderLoop, MembershipManager};
+use crate::metrics::Metrics;
+use crate::rendering::RenderService;
+use crate::replicas::{BodySync, PeerConnections, Replicas, StatusSync, consistency};
+use crate::runtime::StopSignal;
+use crate::sources::{self, SourceService};
+use crate::spokes::SpokeServer;
 use crate::status::StatusStore;
-use crate::storage::body_cache::Bodies;
+use crate::storage::body_cache::BodyCache;
 use crate::storage::data_dir::{Dir, write_durably};
 use crate::storage::gc;
-use crate::storage::state_machine::{Applied, FleetState, Raft, Replicated};
+use crate::storage::state_machine::{LogReader, Raft, Replicated};
 use crate::tls::{self, Acceptor, Certificate};
 
-pub struct Hub {
-    pub identity: Identity,
-    pub status: Arc<StatusStore>,
-    pub bodies: Arc<BodyCache>,
-    pub applied: watch::Receiver<Applied>,
-    pub raft: Raft,
-    pub replicas: Replicas,
-    pub leader: LeaderHandle,
-    pub renderer: Arc<Renderer>,
-    pub metrics: Arc<Metrics>,
-    pub attaches: RateLimiter,
-    pub enrolments: RateLimiter,
-    pub fetches: FetchLimiter,
-    pub rendering: Arc<Semaphore>,
-    pub triggers: Triggers,
-    pub stop: watch::Receiver<bool>,
+/// The handles from which the services are built. Each service receives only the ones it uses.
+struct Hub {
+    identity: Arc<Identity>,
+    raft: Raft,
+    replicas: Replicas,
+    bodies: Arc<BodyCache>,
+    status: Arc<StatusStore>,
+    leader: LeaderHandle,
+    metrics: Arc<Metrics>,
+    stop: StopSignal,
 }
 
-impl Hub {
-    #[must_use]
-    pub fn state(&self) -> FleetState {
-        FleetState::of(&self.applied.borrow())
-    }
-
-    pub(crate) async fn state_at(&self, min_applied_index: u64) -> Result<FleetState, Status> {
-        let mut applied = self.applied.clone();
-        let wait = Duration::from_secs(limits::MIN_APPLIED_WAIT_SECS_MAX);
-        match tokio::time::timeout(wait, applied.wait_for(|now| now.index >= min_applied_index)).await {
-            Ok(Ok(now)) => Ok(FleetState::of(&now)),
-            Ok(Err(_)) => Err(Status::unavailable("the hub is stopping; try again")),
-            Err(_) => Err(Status::unavailable(format!(
-                "this replica is behind entry {min_applied_index}; try again, or ask another"
-            ))),
-        }
-    }
-
-    pub(crate) async fn confirms(&self, is_so: impl Fn(&Fleet) -> bool) -> Result<bool, Status> {
-        if is_so(self.state().fleet()) {
-            return Ok(true);
-        }
-        let index = self.replicas.leader_index().await;
-        let index = index.ok_or_else(|| Status::unavailable(CommandError::NoLeader.to_string()))?;
-        Ok(is_so(self.state_at(index).await?.fleet()))
-    }
+/// The services that are used by both a gRPC service and a background task.
+struct Services {
+    spokes: Arc<SpokeServer>,
+    sources: Arc<SourceService>,
+    body_sync: BodySync,
+    status_sync: StatusSync,
 }
 
 /// How long to wait for the log to report why it stopped.
@@ -100,16 +75,12 @@ async fn log_ended(mut stopped: watch::Receiver<Option<Arc<str>>>) -> String {
     }
 }
 
-pub(crate) async fn stopping(stop: &mut watch::Receiver<bool>) {
-    let _ = stop.wait_for(|stop| *stop).await;
-}
-
 /// A running replica.
 pub struct Running {
     address: SocketAddr,
     metrics_address: Option<SocketAddr>,
     hooks_address: Option<SocketAddr>,
-    hub: Arc<Hub>,
+    hub: Hub,
     stop: watch::Sender<bool>,
     acceptor: JoinHandle<()>,
     leader: JoinHandle<String>,
@@ -140,8 +111,8 @@ impl Running {
     }
 
     #[must_use]
-    pub fn hub(&self) -> &Arc<Hub> {
-        &self.hub
+    pub fn metrics(&self) -> &Metrics {
+        &self.hub.metrics
     }
 
     /// Resolves with the reason when the replica fails.
@@ -199,56 +170,45 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let peers = PeerConnections::new(Arc::clone(&identity.authority));
     let options = Options { timeouts: args.timeouts.into(), ..Options::default() };
     let raft = Raft::open(&dir.raft(), fleet, peers.clone(), options).await?;
-    sources::check_root(FleetState::of(&raft.applied().borrow()).fleet(), &args)?;
+    sources::check_root(LogReader::new(&raft).state().fleet(), &args)?;
     let replicas = Replicas::new(raft.clone(), peers, addresses);
     let metrics = Arc::new(Metrics::default());
     let bodies = Arc::new(BodyCache::new(Arc::new(store)));
     let status = Arc::new(StatusStore::new(Arc::clone(&bodies)));
     let (leader, handle) =
-        Leader::new(raft.clone(), replicas.clone(), Arc::clone(&bodies), Arc::clone(&status), Arc::clone(&metrics));
+        LeaderLoop::new(raft.clone(), replicas.clone(), Arc::clone(&bodies), Arc::clone(&status), Arc::clone(&metrics));
     let (stop, stopped) = watch::channel(false);
-    let hub = Arc::new(Hub {
+    let identity = Arc::new(identity);
+    let hub = Hub {
         identity,
-        status,
-        bodies,
-        applied: raft.applied(),
         raft,
         replicas,
+        bodies,
+        status,
         leader: handle,
-        renderer: Arc::new(renderer(&args, &dir)),
         metrics: Arc::clone(&metrics),
-        attaches: RateLimiter::new(limits::ATTACHES_PER_SEC_MAX, Instant::now()),
-        enrolments: RateLimiter::new(limits::ENROLMENTS_PER_SEC_MAX, Instant::now()),
-        fetches: FetchLimiter::default(),
-        rendering: Arc::new(Semaphore::new(limits::RENDER_BATCHES_KIB_MAX as usize)),
-        triggers: Triggers::default(),
         stop: stopped.clone(),
-    });
+    };
+    let services = hub.services(renderer(&args, &dir));
     let metrics_address = match args.metrics {
         Some(address) => Some(
-            metrics::serve(Arc::clone(&metrics), address, stopped.clone())
+            api::metrics::serve(Arc::clone(&metrics), address, stopped.clone())
                 .await
                 .with_context(|| format!("serve metrics on {address}"))?,
         ),
         None => None,
     };
     let hooks_address = match args.hooks {
-        Some(address) => Some(webhooks::serve(Arc::clone(&hub), address, args.hooks_tls.clone()).await?),
+        Some(address) => Some(hub.webhooks(&services).serve(address, args.hooks_tls.clone()).await?),
         None => None,
     };
     let leader = tokio::spawn(leader.run());
-    let (tls, fresh) = certificates(&hub)?;
-    let acceptor = Acceptor::new(tls, &hub.identity.hub.hub_id, routes(&hub)?, tls::Limits::default(), metrics);
-    let tasks = vec![
-        tokio::spawn(fresh),
-        tokio::spawn(spokes::dispatch(Arc::clone(&hub))),
-        tokio::spawn(gc::run(Arc::clone(&hub))),
-        tokio::spawn(replicas::fill(Arc::clone(&hub))),
-        tokio::spawn(replicas::listen(Arc::clone(&hub))),
-        tokio::spawn(crate::leader::membership(Arc::clone(&hub))),
-        tokio::spawn(replicas::consistency(Arc::clone(&hub))),
-        tokio::spawn(sources::lead(Arc::clone(&hub), dir, args, fetcher)),
-    ];
+    let (tls, renewal) = certificates(&hub.identity)?;
+    let acceptor =
+        Acceptor::new(tls, &hub.identity.hub.hub_id, hub.routes(&services)?, tls::Limits::default(), metrics);
+    let mut tasks = vec![tokio::spawn(renewal)];
+    tasks.extend(hub.spawn_tasks(&services));
+    tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
     let acceptor = tokio::spawn(acceptor.serve(listener, stopped));
     info!(%address, hub_id = hub.identity.hub.hub_id, "serving");
     Ok(Running { address, metrics_address, hooks_address, hub, stop, acceptor, leader, tasks, _lock: lock })
@@ -321,55 +281,123 @@ fn advertised(addresses: &[String], bound: SocketAddr) -> Vec<String> {
 
 type Renewal = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
 
-fn certificates(hub: &Hub) -> anyhow::Result<(Arc<rustls::ServerConfig>, Renewal)> {
-    let authority: &Arc<Authority> = &hub.identity.authority;
-    let hosts = hosts(&hub.identity.hub.advertise)?;
+fn certificates(identity: &Identity) -> anyhow::Result<(Arc<rustls::ServerConfig>, Renewal)> {
+    let authority: &Arc<Authority> = &identity.authority;
+    let hosts = hosts(&identity.hub.advertise)?;
     let (certificate, renew_at) = Certificate::make(authority, &hosts, SystemTime::now())?;
     let tls = tls::config(authority, Arc::clone(&certificate))?;
     Ok((tls, Box::pin(certificate.keep_current(Arc::clone(authority), hosts, renew_at))))
 }
 
-fn routes(hub: &Arc<Hub>) -> anyhow::Result<Routes> {
-    let small = limits::SYNC_MESSAGE_BYTES_MAX;
-    let large = limits::CONTROL_MESSAGE_BYTES_MAX;
-    let reflection = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(proto_wire::DESCRIPTORS)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .build_v1()
-        .context("build the gRPC reflection service")?;
-    let (reporter, health) = tonic_health::server::health_reporter();
-    let serving = async move {
-        reporter.set_serving::<ControlServer<control::Service>>().await;
-        reporter.set_serving::<SyncServer<spokes::Service>>().await;
-        reporter.set_serving::<EnrollServer<enroll::Service>>().await;
-    };
-    tokio::spawn(serving);
-    let mut routes = Routes::builder();
-    routes
-        .add_service(
-            SyncServer::new(spokes::Service::new(Arc::clone(hub)))
-                .max_decoding_message_size(small)
-                .max_encoding_message_size(small),
-        )
-        .add_service(
-            EnrollServer::new(enroll::Service::new(Arc::clone(hub)))
-                .max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX),
-        )
-        .add_service(ControlServer::new(control::Service::new(Arc::clone(hub))).max_decoding_message_size(large))
-        // Authorize in an interceptor, before a possibly large message is read.
-        .add_service(InterceptedService::new(
-            PeerServer::new(replicas::Service::new(Arc::clone(hub)))
-                .max_decoding_message_size(limits::REPLICA_MESSAGE_BYTES_MAX)
-                .max_encoding_message_size(limits::REPLICA_MESSAGE_BYTES_MAX),
-            replicas::only_replicas,
-        ))
-        .add_service(
-            AdmissionServer::new(Admission::new(Arc::clone(hub)))
-                .max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX),
-        )
-        .add_service(InterceptedService::new(reflection, control::only_operators))
-        .add_service(health);
-    Ok(routes.routes())
+impl Hub {
+    fn services(&self, renderer: Renderer) -> Services {
+        let Self { identity, replicas, bodies, status, leader, metrics, stop, .. } = self;
+        let rendering = RenderService::new(renderer, replicas.log(), bodies.clone(), metrics.clone(), stop.clone());
+        Services {
+            spokes: Arc::new(SpokeServer::new(
+                identity.clone(),
+                bodies.clone(),
+                status.clone(),
+                replicas.clone(),
+                leader.clone(),
+                metrics.clone(),
+                stop.clone(),
+            )),
+            sources: Arc::new(SourceService::new(
+                Arc::new(rendering),
+                replicas.log(),
+                bodies.clone(),
+                status.clone(),
+                leader.clone(),
+                metrics.clone(),
+                stop.clone(),
+            )),
+            body_sync: BodySync::new(bodies.clone(), replicas.clone(), metrics.clone(), stop.clone()),
+            status_sync: StatusSync::new(status.clone(), replicas.clone(), stop.clone()),
+        }
+    }
+
+    fn webhooks(&self, services: &Services) -> WebhookServer {
+        WebhookServer::new(services.sources.triggers(), self.replicas.clone(), self.metrics.clone(), self.stop.clone())
+    }
+
+    /// Starts the tasks that every replica runs, whether or not it is the leader.
+    fn spawn_tasks(&self, services: &Services) -> [JoinHandle<()>; 6] {
+        let Self { raft, replicas, bodies, status, leader, metrics, stop, .. } = self;
+        let registry = services.spokes.registry();
+        let membership = MembershipManager::new(
+            raft.clone(),
+            replicas.clone(),
+            status.clone(),
+            bodies.clone(),
+            leader.clone(),
+            metrics.clone(),
+            stop.clone(),
+        );
+        [
+            tokio::spawn(services.spokes.clone().dispatch()),
+            tokio::spawn(gc::run(replicas.log(), bodies.clone(), stop.clone())),
+            tokio::spawn(services.body_sync.clone().run(move || registry.wake_all())),
+            tokio::spawn(services.status_sync.clone().run()),
+            tokio::spawn(membership.run()),
+            tokio::spawn(consistency::run(replicas.clone(), status.clone(), metrics.clone(), stop.clone())),
+        ]
+    }
+
+    /// All gRPC services, which share one port.
+    fn routes(&self, services: &Services) -> anyhow::Result<Routes> {
+        let Self { identity, replicas, bodies, status, leader, metrics, stop, .. } = self;
+        let diffs = LiveDiffs::new(status.clone(), services.spokes.registry(), replicas.clone());
+        let enroll = Arc::new(EnrollService::new(identity.clone(), replicas.clone(), leader.clone(), metrics.clone()));
+        let control = ControlService::new(
+            identity.clone(),
+            bodies.clone(),
+            status.clone(),
+            replicas.clone(),
+            leader.clone(),
+            diffs.clone(),
+            stop.clone(),
+        );
+        let peer = PeerService::new(
+            replicas.clone(),
+            bodies.clone(),
+            leader.clone(),
+            services.body_sync.clone(),
+            services.status_sync.clone(),
+            diffs,
+            services.sources.triggers(),
+        );
+        let reflection = tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(proto_wire::DESCRIPTORS)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            .build_v1()
+            .context("build the gRPC reflection service")?;
+        let (reporter, health) = tonic_health::server::health_reporter();
+        tokio::spawn(async move {
+            reporter.set_serving::<ControlServer<ControlService>>().await;
+            reporter.set_serving::<SyncServer<SyncService>>().await;
+            reporter.set_serving::<EnrollServer<EnrollService>>().await;
+        });
+        let sync = SyncServer::new(SyncService::new(services.spokes.clone()))
+            .max_decoding_message_size(limits::SYNC_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(limits::SYNC_MESSAGE_BYTES_MAX);
+        let peer = PeerServer::new(peer)
+            .max_decoding_message_size(limits::REPLICA_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(limits::REPLICA_MESSAGE_BYTES_MAX);
+        let mut routes = Routes::builder();
+        routes
+            .add_service(sync)
+            .add_service(
+                EnrollServer::from_arc(enroll.clone()).max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX),
+            )
+            .add_service(ControlServer::new(control).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
+            // Authorize in an interceptor, before a possibly large message is read.
+            .add_service(InterceptedService::new(peer, auth::only_replicas))
+            .add_service(AdmissionServer::from_arc(enroll).max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX))
+            .add_service(InterceptedService::new(reflection, auth::only_operators))
+            .add_service(health);
+        Ok(routes.routes())
+    }
 }
 
 fn renderer(args: &Run, dir: &Dir) -> Renderer {

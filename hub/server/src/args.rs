@@ -9,7 +9,6 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use hub_core::source::catalog::Span;
 use proto_model::limits;
 
-use crate::api::webhooks::TlsFiles;
 use crate::identity::Role;
 
 /// Subcommand names. `run` is the default.
@@ -47,10 +46,10 @@ pub enum Command {
     Run(Box<Run>),
     /// Issue a certificate and context file for another operator.
     Operator(Operator),
-    /// Restore a hub from a `drover hub backup` file. Deployments stay paused until `drover hub resume`.
+    /// Restore a hub from a `drover hub backup` file. It sends no changes to clusters until `drover hub resume`.
     Restore(Restore),
     /// Make this replica the only one, after the others were lost or its directory was restored from an old copy.
-    /// Deployments stay paused until `drover hub resume`.
+    /// It sends no changes to clusters until `drover hub resume`.
     Recover(Recover),
 }
 
@@ -215,6 +214,13 @@ fn poll(text: &str) -> Result<Duration, String> {
     interval
         .map(|interval| Duration::from_secs(interval.secs))
         .ok_or_else(|| format!("expected a duration from {min}s to {max}s, such as `5m`"))
+}
+
+/// PEM files with a certificate chain, leaf first, and the leaf's key.
+#[derive(Clone, Debug)]
+pub struct TlsFiles {
+    pub certificate: PathBuf,
+    pub key: PathBuf,
 }
 
 /// Inserts `run` if the arguments contain no subcommand.

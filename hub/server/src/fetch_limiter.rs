@@ -1,19 +1,20 @@
 //! Limits concurrent fetches, in total and per host, so that one hanging server cannot block fetches from others.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use proto_model::limits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-pub struct FetchLimiter {
+pub(crate) struct FetchLimiter {
     all: Arc<Semaphore>,
     /// Semaphores of the hosts that have a running or waiting fetch.
     hosts: Mutex<BTreeMap<String, Weak<Semaphore>>>,
 }
 
 /// Permission for one fetch, released on drop.
-pub struct FetchPermit {
+pub(crate) struct FetchPermit {
     _all: OwnedSemaphorePermit,
     _host: OwnedSemaphorePermit,
 }
@@ -27,7 +28,7 @@ impl Default for FetchLimiter {
 impl FetchLimiter {
     /// Waits for a per-host permit, in FIFO order, and then for a global one. The semaphores are never closed, so this
     /// never returns `None`.
-    pub async fn acquire(&self, host: &str) -> Option<FetchPermit> {
+    pub(crate) async fn acquire(&self, host: &str) -> Option<FetchPermit> {
         let own = self.of(host);
         let host = own.acquire_owned().await.ok()?;
         let all = Arc::clone(&self.all).acquire_owned().await.ok()?;
@@ -35,7 +36,7 @@ impl FetchLimiter {
     }
 
     fn of(&self, host: &str) -> Arc<Semaphore> {
-        let mut hosts = self.hosts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hosts = self.hosts.lock();
         if let Some(known) = hosts.get(host).and_then(Weak::upgrade) {
             return known;
         }
@@ -75,6 +76,6 @@ mod tests {
         assert!(next.is_some() && try_acquire(&limiter, "hangs").is_none());
         drop((next, others, hanging));
         assert!(try_acquire(&limiter, "hangs").is_some());
-        assert_eq!(limiter.hosts.lock().unwrap().len(), 1, "idle hosts are dropped");
+        assert_eq!(limiter.hosts.lock().len(), 1, "idle hosts are dropped");
     }
 }

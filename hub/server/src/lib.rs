@@ -1,21 +1,30 @@
-//! The hub's process: it reads Git, brings what is wanted into the log, and serves spokes and
-//! operators. Every decision lies in `hub_core`; here are the loops around it.
+//! The hub process: reads Git, commits the desired state to the replicated log, and serves spokes and operators.
+//!
+//! All decisions are made in `hub_core`; this crate contains the I/O and the tasks around it. Every replica serves
+//! spokes and operators, but only the leader reads sources and proposes log entries.
+//!
+//! Each component imports only those listed after it: `app`, `api`, `backup`, `spokes`, `sources`, `rendering`,
+//! `leader`, `replicas`, `status`, `tls`, `identity`, `storage`. The single-file modules import no service.
 
-pub mod api;
+mod api;
 mod app;
 pub mod args;
 pub mod backup;
 mod fetch_limiter;
 pub mod identity;
-pub mod leader;
+mod leader;
 pub mod metrics;
-pub mod rate_limit;
+mod rate_limit;
 mod rendering;
 pub mod replicas;
-pub mod sources;
-pub mod spokes;
-pub mod status;
+mod runtime;
+mod sources;
+mod spokes;
+mod status;
 pub mod storage;
 pub mod tls;
 
-pub use app::{Hub, Running, start, start_with};
+pub use app::{Running, start, start_with};
+
+/// Name of the source given with `--source`.
+const ROOT_SOURCE: &str = "main";

@@ -100,7 +100,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
 
 fn print_summary(hub: RestoreSummary) -> anyhow::Result<()> {
     print_line(&serde_json::to_value(hub)?);
-    tracing::info!("deployments are paused until an operator runs `drover hub resume`");
+    tracing::info!("the hub sends no changes to clusters until an operator runs `drover hub resume`");
     Ok(())
 }
 

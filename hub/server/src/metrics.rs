@@ -1,31 +1,16 @@
 //! Defines the hub's Prometheus metrics. They contain counts and sizes, never operator names or object content.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::io;
-use std::net::SocketAddr;
-use std::sync::Arc;
 
-use http_body_util::Full;
 use hub_core::state::Fleet;
 use hub_core::state::rollout::State;
 use hub_core::status;
-use hyper::body::{Bytes, Incoming};
-use hyper::service::service_fn;
-use hyper::{Request, Response, StatusCode, header};
-use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
-use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch};
-use tracing::debug;
-
-const SCRAPES_MAX: usize = 8;
-const SCRAPE_SECS_MAX: u64 = 10;
 
 /// The metrics of one replica. Each is described by its help text below.
 #[derive(Debug)]
@@ -120,7 +105,7 @@ impl Default for Metrics {
             rollouts: metric!("rollouts", "Rollouts by state; exported only by the leader", Family::default()),
             impaired: metric!(
                 "impaired",
-                "1 if rollouts are paused because many clusters disconnected at once, which may be a fault \
+                "1 if rollouts are on hold because many clusters disconnected at once, which may be a fault \
                      at the hub",
                 Gauge::default()
             ),
@@ -169,7 +154,7 @@ impl Metrics {
     }
 
     /// Clears the metrics that only the leader exports.
-    pub fn follows(&self) {
+    pub fn clear_leader_metrics(&self) {
         self.leads.set(0);
         self.impaired.set(0);
         self.rollouts.clear();
@@ -183,57 +168,6 @@ impl Metrics {
         let _ = encode(&mut out, &self.registry);
         out
     }
-}
-
-/// Serves `GET /metrics` until `stop` becomes true, and returns the bound address.
-pub async fn serve(metrics: Arc<Metrics>, address: SocketAddr, stop: watch::Receiver<bool>) -> io::Result<SocketAddr> {
-    let listener = TcpListener::bind(address).await?;
-    let bound = listener.local_addr()?;
-    tokio::spawn(accept(metrics, listener, stop));
-    Ok(bound)
-}
-
-async fn accept(metrics: Arc<Metrics>, listener: TcpListener, mut stop: watch::Receiver<bool>) {
-    let permits = Arc::new(Semaphore::new(SCRAPES_MAX));
-    loop {
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            _ = stop.wait_for(|stop| *stop) => return,
-        };
-        let (Ok((socket, _)), Ok(permit)) = (accepted, Arc::clone(&permits).try_acquire_owned()) else {
-            tokio::task::yield_now().await;
-            continue;
-        };
-        let metrics = Arc::clone(&metrics);
-        tokio::spawn(async move {
-            let answer = service_fn(move |request| {
-                let response = answer(&metrics, &request);
-                async move { Ok::<_, Infallible>(response) }
-            });
-            let mut http = hyper::server::conn::http1::Builder::new();
-            http.timer(TokioTimer::new()).keep_alive(false);
-            let served = http.serve_connection(TokioIo::new(socket), answer);
-            let limit = std::time::Duration::from_secs(SCRAPE_SECS_MAX);
-            if let Ok(Err(error)) = tokio::time::timeout(limit, served).await {
-                debug!(%error, "metrics connection ended");
-            }
-            drop(permit);
-        });
-    }
-}
-
-fn answer(metrics: &Metrics, request: &Request<Incoming>) -> Response<Full<Bytes>> {
-    let (status, text) = match request.uri().path() {
-        "/metrics" => (StatusCode::OK, metrics.text()),
-        _ => (StatusCode::NOT_FOUND, "metrics are at /metrics\n".to_owned()),
-    };
-    let mut response = Response::new(Full::new(Bytes::from(text)));
-    *response.status_mut() = status;
-    response.headers_mut().insert(
-        header::CONTENT_TYPE,
-        header::HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8"),
-    );
-    response
 }
 
 #[cfg(test)]

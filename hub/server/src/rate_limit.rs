@@ -1,24 +1,24 @@
 //! A token bucket rate limiter, and random jitter.
 
-use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
+
+use parking_lot::Mutex;
 
 /// Allows `per_sec` events per second, with a burst of one second's worth.
 #[derive(Debug)]
-pub struct RateLimiter {
+pub(crate) struct RateLimiter {
     per_sec: f64,
     state: Mutex<(f64, Instant)>,
 }
 
 impl RateLimiter {
-    #[must_use]
-    pub fn new(per_sec: u32, now: Instant) -> Self {
+    pub(crate) fn new(per_sec: u32, now: Instant) -> Self {
         Self { per_sec: f64::from(per_sec), state: Mutex::new((f64::from(per_sec), now)) }
     }
 
     /// Takes a token if one is available.
-    pub fn take(&self, now: Instant) -> bool {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn take(&self, now: Instant) -> bool {
+        let mut state = self.state.lock();
         let (level, at) = &mut *state;
         let passed = now.saturating_duration_since(*at);
         *level = (*level + passed.as_secs_f64() * self.per_sec).min(self.per_sec);
@@ -32,8 +32,7 @@ impl RateLimiter {
 }
 
 /// A random number below `max`; zero if the system has no randomness.
-#[must_use]
-pub fn jitter_millis(max: u64) -> u64 {
+pub(crate) fn jitter_millis(max: u64) -> u64 {
     let mut bytes = [0; 8];
     if max == 0 || aws_lc_rs::rand::fill(&mut bytes).is_err() {
         return 0;
@@ -41,15 +40,10 @@ pub fn jitter_millis(max: u64) -> u64 {
     u64::from_le_bytes(bytes) % max
 }
 
-/// A random duration between 0.5 and 1.5 times `wait`.
-#[must_use]
-pub fn jittered(wait: Duration) -> Duration {
-    let millis = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-    Duration::from_millis(millis / 2 + jitter_millis(millis.max(1)))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]

@@ -440,6 +440,6 @@ async fn stale_data_directory_stops_planning() {
     assert!(world.status().await.clusters[0].hold.contains("not connected"), "not quarantined");
     let next = world.commit(&[("web/web.yaml", &config_map("web", "three"))]);
     world.status_until(|status| status.sources[0].commit == next).await;
-    assert_eq!(world.running().hub().metrics.planning_stopped.get(), 1);
+    assert_eq!(world.running().metrics().planning_stopped.get(), 1);
     assert_eq!(world.status().await.clusters[0].generation, generation);
 }

@@ -8,30 +8,55 @@ use std::time::{Duration, Instant, SystemTime};
 use hub_core::state::Fleet;
 use hub_core::state::command::Command;
 use hub_core::sync::admission::standing;
+use proto_model::token::is_address;
 use proto_model::{Digest, limits};
 use proto_wire::enroll::enroll_server::Enroll;
 use proto_wire::enroll::{JoinRequest, JoinResponse, RenewRequest};
+use proto_wire::peer::{self, admission_server};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-use crate::app::Hub;
-use crate::identity::Name;
 use crate::identity::authority::Request as SigningRequest;
-use crate::leader::Refused;
+use crate::identity::{Identity, Name};
+use crate::leader::{CommandError, LeaderHandle};
+use crate::metrics::Metrics;
+use crate::rate_limit::RateLimiter;
+use crate::replicas::{ReplicaId, Replicas};
+use crate::storage::state_machine::LogReader;
 
-#[derive(Clone)]
-pub struct Service {
-    hub: Arc<Hub>,
+pub(crate) struct EnrollService {
+    identity: Arc<Identity>,
+    replicas: Replicas,
+    leader: LeaderHandle,
+    metrics: Arc<Metrics>,
+    log: LogReader,
+    /// Shared by clusters and replicas.
+    rate: RateLimiter,
 }
 
-impl Service {
-    #[must_use]
-    pub fn new(hub: Arc<Hub>) -> Self {
-        Self { hub }
+impl EnrollService {
+    pub(crate) fn new(
+        identity: Arc<Identity>,
+        replicas: Replicas,
+        leader: LeaderHandle,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        let log = replicas.log();
+        let rate = RateLimiter::new(limits::ENROLMENTS_PER_SEC_MAX, Instant::now());
+        Self { identity, replicas, leader, metrics, log, rate }
     }
 
-    fn admit(&self) -> Result<(), Status> {
-        if self.hub.enrolments.take(Instant::now()) {
+    /// Whether a token exists. Before answering no, catches up with the leader: it may just have been created there.
+    async fn has_token(&self, is_known: impl Fn(&Fleet) -> bool) -> Result<bool, Status> {
+        if is_known(self.log.state().fleet()) {
+            return Ok(true);
+        }
+        let index = self.replicas.leader_index().await.ok_or(CommandError::NoLeader)?;
+        Ok(is_known(self.log.state_at(index).await?.fleet()))
+    }
+
+    fn check_rate(&self) -> Result<(), Status> {
+        if self.rate.take(Instant::now()) {
             Ok(())
         } else {
             Err(Status::resource_exhausted("too many join requests; try again in a moment"))
@@ -39,14 +64,14 @@ impl Service {
     }
 
     fn sign(&self, request: &SigningRequest, cluster: &str) -> Result<Response<JoinResponse>, Status> {
-        let authority = &self.hub.identity.authority;
+        let authority = &self.identity.authority;
         let name = Name::Cluster(cluster.to_owned());
         let pem = authority
             .sign(request, &name, SystemTime::now())
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let state = self.hub.state();
+        let state = self.log.state();
         let known = state.fleet().clusters.get(cluster);
-        self.hub.metrics.enrolments.inc();
+        self.metrics.enrolments.inc();
         Ok(Response::new(JoinResponse {
             certificates: pem.into_bytes().into(),
             roots: authority.roots_pem().as_bytes().to_vec().into(),
@@ -57,34 +82,30 @@ impl Service {
 }
 
 #[tonic::async_trait]
-impl Enroll for Service {
+impl Enroll for EnrollService {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
-        self.admit()?;
+        self.check_rate()?;
         let JoinRequest { token_id, secret, cluster, csr } = request.into_inner();
         let secret = Digest::of(secret.as_bytes());
         let is_known = |fleet: &Fleet| fleet.tokens.get(&token_id).is_some_and(|known| known.token.secret == secret);
         // An unknown token and a wrong secret get the same error, so that token ids cannot be probed.
-        if !self.hub.confirms(is_known).await? {
+        if !self.has_token(is_known).await? {
             return Err(Status::permission_denied(
                 "the join token is unknown or expired; create a new one with `drover cluster join-token`",
             ));
         }
         let request = SigningRequest::parse(&csr).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let command = Command::Enrol { cluster: cluster.clone(), token: token_id, key: request.key() };
-        self.hub.leader.command(command).await.map_err(refused)?;
+        self.leader.command(command).await?;
         info!(cluster, "cluster joined");
         self.sign(&request, &cluster)
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<JoinResponse>, Status> {
-        self.admit()?;
+        self.check_rate()?;
         let RenewRequest { certificate, csr } = request.into_inner();
-        let peer = self
-            .hub
-            .identity
-            .authority
-            .read(&certificate)
-            .map_err(|error| Status::permission_denied(error.to_string()))?;
+        let peer =
+            self.identity.authority.read(&certificate).map_err(|error| Status::permission_denied(error.to_string()))?;
         let Name::Cluster(cluster) = &peer.name else {
             return Err(Status::permission_denied(
                 "only cluster certificates can be renewed; issue an operator certificate with `drover-hub \
@@ -101,16 +122,39 @@ impl Enroll for Service {
         if request.key() != peer.key {
             return Err(Status::permission_denied("the signing request is not for the enrolled key"));
         }
-        let state = self.hub.state();
+        let state = self.log.state();
         standing(state.fleet(), cluster, peer.key).map_err(|refusal| Status::permission_denied(refusal.message()))?;
         info!(cluster, "cluster renewed its certificate");
         self.sign(&request, cluster)
     }
 }
 
-fn refused(refused: CommandError) -> Status {
-    match refused {
-        CommandError::Rejected(reason) => Status::failed_precondition(reason),
-        other => Status::unavailable(other.to_string()),
+#[tonic::async_trait]
+impl admission_server::Admission for EnrollService {
+    async fn join(&self, request: Request<peer::JoinRequest>) -> Result<Response<peer::JoinResponse>, Status> {
+        self.check_rate()?;
+        let peer::JoinRequest { token_id, secret, replica, address } = request.into_inner();
+        let secret = Digest::of(secret.as_bytes());
+        let is_known = |fleet: &Fleet| fleet.replica_tokens.get(&token_id).is_some_and(|known| known.secret == secret);
+        // An unknown token and a wrong secret get the same error, so that token ids cannot be probed.
+        if !self.has_token(is_known).await? {
+            return Err(Status::permission_denied(
+                "the replica token is unknown or expired; create a new one with `drover hub add`",
+            ));
+        }
+        if !is_address(&address) || replica == 0 {
+            return Err(Status::invalid_argument("a joining replica needs a non-zero id and a HOST:PORT address"));
+        }
+        let command = Command::JoinReplica { token: token_id, replica };
+        self.leader.command(command).await?;
+        self.replicas.change_membership(replica, Some(&address)).await?;
+        info!(replica = %ReplicaId(replica), address, "a replica joined the hub");
+        let identity = &self.identity;
+        Ok(Response::new(peer::JoinResponse {
+            hub_id: identity.hub.hub_id.clone(),
+            roots: identity.authority.roots_pem().as_bytes().to_vec().into(),
+            authority_key: identity.keys.authority.to_vec().into(),
+            mac_key: identity.keys.mac.to_vec().into(),
+        }))
     }
 }

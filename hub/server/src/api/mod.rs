@@ -1,6 +1,15 @@
-//! DESCRIBE
+//! The hub's network APIs: the gRPC services for operators, spokes and replicas, webhooks, and metrics.
 
-pub mod control;
-pub mod enroll;
-pub(crate) mod peer;
-pub mod webhooks;
+pub(crate) mod auth;
+mod control;
+mod enroll;
+pub(crate) mod metrics;
+mod peer;
+mod sync;
+mod webhooks;
+
+pub(crate) use control::{ControlService, LiveDiffs};
+pub(crate) use enroll::EnrollService;
+pub(crate) use peer::PeerService;
+pub(crate) use sync::SyncService;
+pub(crate) use webhooks::WebhookServer;

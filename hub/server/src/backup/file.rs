@@ -12,47 +12,78 @@ use tonic::Status;
 use tracing::info;
 
 use super::{ABOUT, AUTHORITY, AUTHORITY_KEY, About, BODIES, END, Error, FLEET, MAC_KEY, VERSION};
-use crate::app::Hub;
+use crate::identity::Identity;
+use crate::replicas::Replicas;
+use crate::storage::body_cache::BodyCache;
 use crate::storage::gc;
-use crate::storage::state_machine::State;
+use crate::storage::state_machine::FleetState;
 
-/// Writes a backup of `state` and returns the number of bodies in it. Blocks.
-pub fn write(hub: &Hub, state: &FleetState, out: impl Write) -> Result<usize, Error> {
-    let store = hub.bodies.store();
-    let missing = gc::missing(state.fleet(), store)?;
-    if !missing.is_empty() {
-        missing.iter().for_each(|digest| hub.bodies.mark_missing(*digest));
-        return Err(Error::MissingBodies(missing.len()));
+#[derive(Clone)]
+pub(crate) struct BackupWriter {
+    identity: Arc<Identity>,
+    bodies: Arc<BodyCache>,
+    replicas: Replicas,
+}
+
+impl BackupWriter {
+    pub(crate) fn new(identity: Arc<Identity>, bodies: Arc<BodyCache>, replicas: Replicas) -> Self {
+        Self { identity, bodies, replicas }
     }
-    let about = About {
-        version: VERSION,
-        hub_id: hub.identity.hub.hub_id.clone(),
-        written_by: env!("CARGO_PKG_VERSION").to_owned(),
-        applied_index: state.index,
-        at_unix_millis: state.fleet().at_unix_millis,
-        replicas: hub.replicas.members().iter().map(|member| format!("{:016x}", member.id)).collect(),
-    };
-    let failed = |source| Error::Io { what: "cannot write the backup".into(), source };
-    let mut encoder = zstd::Encoder::new(out, zstd::DEFAULT_COMPRESSION_LEVEL).map_err(failed)?;
-    encoder.include_checksum(true).map_err(failed)?;
-    let mut archive = Archive(tar::Builder::new(encoder));
-    archive.add(ABOUT, &serde_json::to_vec_pretty(&about).unwrap_or_default()).map_err(failed)?;
-    archive.add(AUTHORITY, hub.identity.authority.roots_pem().as_bytes()).map_err(failed)?;
-    archive.add(AUTHORITY_KEY, &hub.identity.keys.authority).map_err(failed)?;
-    archive.add(MAC_KEY, &hub.identity.keys.mac).map_err(failed)?;
-    archive.add(FLEET, &state.fleet().encode()).map_err(failed)?;
-    let needed = gc::needed(state.fleet(), store)?;
-    for digest in &needed {
-        // A body can be garbage collected while the backup runs. A retry uses a newer state that does not reference it.
-        let (Some(kind), Some(body)) = (store.kind(digest)?, store.get(digest)?) else {
-            return Err(Error::MissingBodies(1));
+
+    /// Writes a backup of `state` and returns the number of bodies in it. Blocks.
+    fn write(&self, state: &FleetState, out: impl Write) -> Result<usize, Error> {
+        let store = self.bodies.store();
+        let missing = gc::missing(state.fleet(), store)?;
+        if !missing.is_empty() {
+            missing.iter().for_each(|digest| self.bodies.mark_missing(*digest));
+            return Err(Error::MissingBodies(missing.len()));
+        }
+        let about = About {
+            version: VERSION,
+            hub_id: self.identity.hub.hub_id.clone(),
+            written_by: env!("CARGO_PKG_VERSION").to_owned(),
+            applied_index: state.index,
+            at_unix_millis: state.fleet().at_unix_millis,
+            replicas: self.replicas.members().iter().map(|member| format!("{:016x}", member.id)).collect(),
         };
-        archive.add(&body_path(kind, digest), &body).map_err(failed)?;
+        let failed = |source| Error::Io { what: "cannot write the backup".into(), source };
+        let mut encoder = zstd::Encoder::new(out, zstd::DEFAULT_COMPRESSION_LEVEL).map_err(failed)?;
+        encoder.include_checksum(true).map_err(failed)?;
+        let mut archive = Archive(tar::Builder::new(encoder));
+        archive.add(ABOUT, &serde_json::to_vec_pretty(&about).unwrap_or_default()).map_err(failed)?;
+        archive.add(AUTHORITY, self.identity.authority.roots_pem().as_bytes()).map_err(failed)?;
+        archive.add(AUTHORITY_KEY, &self.identity.keys.authority).map_err(failed)?;
+        archive.add(MAC_KEY, &self.identity.keys.mac).map_err(failed)?;
+        archive.add(FLEET, &state.fleet().encode()).map_err(failed)?;
+        let needed = gc::needed(state.fleet(), store)?;
+        for digest in &needed {
+            // A body can be garbage collected while the backup runs. A retry uses a newer state that does not reference
+            // it.
+            let (Some(kind), Some(body)) = (store.kind(digest)?, store.get(digest)?) else {
+                return Err(Error::MissingBodies(1));
+            };
+            archive.add(&body_path(kind, digest), &body).map_err(failed)?;
+        }
+        archive.add(END, needed.len().to_string().as_bytes()).map_err(failed)?;
+        let mut out = archive.0.into_inner().and_then(zstd::Encoder::finish).map_err(failed)?;
+        out.flush().map_err(failed)?;
+        Ok(needed.len())
     }
-    archive.add(END, needed.len().to_string().as_bytes()).map_err(failed)?;
-    let mut out = archive.0.into_inner().and_then(zstd::Encoder::finish).map_err(failed)?;
-    out.flush().map_err(failed)?;
-    Ok(needed.len())
+
+    /// Streams a backup in chunks, at the pace of the client.
+    pub(crate) fn send(&self, state: FleetState) -> mpsc::Receiver<Result<BackupPart, Status>> {
+        let (out, parts) = mpsc::channel(limits::BACKUP_PARTS_WAITING_MAX);
+        let this = self.clone();
+        spawn_blocking(move || {
+            let parts = ChunkWriter { out: out.clone(), part: Vec::with_capacity(limits::BACKUP_PART_BYTES) };
+            match this.write(&state, parts) {
+                Ok(bodies) => info!(bodies, entry = state.index, "sent a backup"),
+                // The client may have disconnected.
+                Err(error) => drop(out.blocking_send(Err(Status::unavailable(error.to_string())))),
+            }
+        });
+        parts
+    }
 }
 
 fn body_path(kind: Kind, digest: &Digest) -> String {
@@ -68,22 +99,6 @@ impl<W: Write> Archive<W> {
         header.set_mode(0o600);
         self.0.append_data(&mut header, path, content)
     }
-}
-
-/// Streams a backup in chunks, at the pace of the client.
-#[must_use]
-pub fn send(hub: &Arc<Hub>, state: FleetState) -> mpsc::Receiver<Result<BackupPart, Status>> {
-    let (out, parts) = mpsc::channel(limits::BACKUP_PARTS_WAITING_MAX);
-    let hub = Arc::clone(hub);
-    spawn_blocking(move || {
-        let parts = ChunkWriter { out: out.clone(), part: Vec::with_capacity(limits::BACKUP_PART_BYTES) };
-        match write(&hub, &state, parts) {
-            Ok(bodies) => info!(bodies, entry = state.index, "sent a backup"),
-            // The client may have disconnected.
-            Err(error) => drop(out.blocking_send(Err(Status::unavailable(error.to_string())))),
-        }
-    });
-    parts
 }
 
 /// Buffers writes into stream messages.

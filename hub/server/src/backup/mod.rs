@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::identity;
 
-pub use file::{send, write};
+pub(crate) use file::BackupWriter;
 pub use recover::recover;
 pub use restore::restore;
 

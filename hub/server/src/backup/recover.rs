@@ -10,7 +10,7 @@ use proto_model::limits;
 
 use super::{Error, RestoreSummary, io};
 use crate::identity::{self, HubFile};
-use crate::status;
+use crate::runtime::unix_millis;
 use crate::storage::data_dir::{Dir, sync_dir};
 use crate::storage::gc;
 use crate::storage::state_machine::Replicated;
@@ -30,7 +30,7 @@ pub fn recover(dir: &Dir) -> Result<RestoreSummary, Error> {
         }
         let key = SealingKey::load(&dir.sealing_key()).map_err(identity::Error::from)?;
         let lost = gc::lost(&fleet, &Store::open(&dir.bodies(), key)?)?;
-        let fleet = fleet.without(&lost).recovered(status::unix_millis());
+        let fleet = fleet.without(&lost).recovered(unix_millis());
         remove(&next)?;
         let index = stored.index + limits::RECOVERY_ENTRIES_LEFT_OUT;
         hub_raft::found_with(&next, &fleet.encode(), (fleet.epoch, index), stored.replicas)?;

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use super::{ABOUT, AUTHORITY, AUTHORITY_KEY, About, BODIES, END, Error, FLEET, MAC_KEY, RestoreSummary, VERSION};
 use crate::identity::{self, Keys};
-use crate::status;
+use crate::runtime::unix_millis;
 use crate::storage::data_dir::Dir;
 use crate::storage::gc;
 
@@ -36,7 +36,7 @@ pub fn restore(
     }
     let replicas = about.replicas.iter().filter_map(|id| u64::from_str_radix(id, 16).ok()).collect();
     let (state_unix_millis, clusters) = (fleet.at_unix_millis, fleet.clusters.len());
-    let fleet = fleet.recovered(status::unix_millis());
+    let fleet = fleet.recovered(unix_millis());
     let index = about.applied_index.saturating_add(limits::RECOVERY_ENTRIES_LEFT_OUT);
     hub_raft::found_with(&dir.raft(), &fleet.encode(), (fleet.epoch, index), replicas)?;
     let keys = Keys { authority: parts.authority_key, mac: parts.mac_key };

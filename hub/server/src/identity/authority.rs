@@ -135,10 +135,11 @@ impl Authority {
     }
 
     fn client_params(&self, name: &Name, now: SystemTime) -> Result<CertificateParams, Error> {
-        let (common_name, secs) = match name {
-            Name::Cluster(name) => (name.clone(), limits::CERTIFICATE_SECS),
-            Name::Operator { name, .. } => (name.clone(), limits::OPERATOR_CERTIFICATE_SECS),
-            Name::Replica(id) => (format!("{id:016x}"), limits::SERVER_CERTIFICATE_SECS),
+        let common_name = name.common_name();
+        let secs = match name {
+            Name::Cluster(_) => limits::CERTIFICATE_SECS,
+            Name::Operator { .. } => limits::OPERATOR_CERTIFICATE_SECS,
+            Name::Replica(_) => limits::SERVER_CERTIFICATE_SECS,
         };
         if !super::spiffe::is_valid_name(&common_name) {
             return Err(Error::BadName(common_name));

@@ -34,10 +34,10 @@ impl Mac {
     /// Derives a join token's id and secret. They are unpredictable without the key, and the same for a retried
     /// request.
     #[must_use]
-    pub fn join_token(&self, who: &str, request_id: &str) -> (String, String) {
-        let part = |what: &str| {
-            let message = format!("token\0{what}\0{who}\0{request_id}");
-            super::hex(hmac::sign(&self.key, message.as_bytes()).as_ref())
+    pub fn join_token(&self, operator: &str, request_id: &str) -> (String, String) {
+        let part = |purpose: &str| {
+            let message = format!("token\0{purpose}\0{operator}\0{request_id}");
+            hex::encode(hmac::sign(&self.key, message.as_bytes()))
         };
         let mut id = part("id");
         id.truncate(16);

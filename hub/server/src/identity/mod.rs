@@ -7,14 +7,15 @@ pub mod mac;
 pub mod peer;
 pub mod spiffe;
 
-use std::fs;
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::{fs, io};
 
 use hub_store::SealingKey;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
+
+use crate::storage::data_dir::{Dir, State};
 
 pub use authority::Authority;
 pub use context::Context;
@@ -22,8 +23,6 @@ pub use init::{Init, Restored, begin, finish, init, operator, restore};
 pub use mac::Mac;
 pub use peer::Peer;
 pub use spiffe::{Name, Role};
-
-use crate::storage::data_dir::{Dir, State};
 
 /// Purpose label for encrypting the CA key.
 const AUTHORITY_KEY: &[u8] = b"drover ca key";
@@ -161,16 +160,7 @@ pub fn hosts(addresses: &[String]) -> Result<Vec<String>, Error> {
 
 /// `bytes` random bytes, hex-encoded.
 pub fn random_hex(bytes: usize) -> Result<String, Error> {
-    Ok(hex(&random(bytes)?))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    let mut out = String::with_capacity(bytes.len() * 2);
-    for byte in bytes {
-        let _ = write!(out, "{byte:02x}");
-    }
-    out
+    Ok(hex::encode(&*random(bytes)?))
 }
 
 pub fn random(bytes: usize) -> Result<Zeroizing<Vec<u8>>, Error> {

@@ -1,7 +1,8 @@
 //! Formats and parses the SPIFFE IDs in client certificates.
 //!
-//! They are `spiffe://<hub id>/cluster/<name>`, `spiffe://<hub id>/operator/<role>/<name>` and `spiffe://<hub
-//! id>/replica/<id>`.
+//! - `spiffe://<hub id>/cluster/<name>`
+//! - `spiffe://<hub id>/operator/<role>/<name>`
+//! - `spiffe://<hub id>/replica/<id>`
 
 use std::fmt;
 
@@ -58,6 +59,15 @@ pub enum Name {
 }
 
 impl Name {
+    /// The cluster's or operator's name, or the replica's id in hexadecimal.
+    #[must_use]
+    pub fn common_name(&self) -> String {
+        match self {
+            Self::Cluster(name) | Self::Operator { name, .. } => name.clone(),
+            Self::Replica(id) => format!("{id:016x}"),
+        }
+    }
+
     #[must_use]
     pub fn uri(&self, hub_id: &str) -> String {
         match self {

@@ -9,8 +9,8 @@ use proto_model::limits;
 use tokio::task::JoinSet;
 
 use super::handle::LeaderRequest;
+use super::relay::Relay;
 use super::{CommandError, End, LeaderLoop, Responder};
-use crate::replicas::Relay;
 
 /// A command that has not been forwarded yet.
 struct QueuedCommand {
@@ -33,8 +33,8 @@ impl LeaderLoop {
                 Role::This { .. } => {
                     relay.end();
                     // The new term handles these.
-                    self.carried = queue.into_iter().map(QueuedCommand::request).collect();
-                    return End::Lost;
+                    self.carried = queue.into_iter().map(QueuedCommand::into_request).collect();
+                    return End::RoleChanged;
                 }
                 Role::Other(leader) => Some(leader),
                 Role::Unknown => {
@@ -60,7 +60,7 @@ impl LeaderLoop {
                         queue.push_back(QueuedCommand { command: Command::Operator(act), responder, since: Instant::now() });
                     }
                     // Left over from this replica's own term.
-                    Some(LeaderRequest::PreparedCommit(_) | LeaderRequest::Forget(_) | LeaderRequest::StopPlanning) => {}
+                    Some(LeaderRequest::Publish(_) | LeaderRequest::Forget(_) | LeaderRequest::StopPlanning) => {}
                     None => return End::Failed("the hub is stopping".into()),
                 },
                 () = self.reports.queued() => {
@@ -87,7 +87,7 @@ impl LeaderLoop {
 }
 
 impl QueuedCommand {
-    fn request(self) -> LeaderRequest {
+    fn into_request(self) -> LeaderRequest {
         match self.command {
             Command::Operator(act) => LeaderRequest::Operate(act, self.responder),
             other => LeaderRequest::Command(other, self.responder),

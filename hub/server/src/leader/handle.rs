@@ -3,28 +3,30 @@
 //! Both queues are bounded, and only the newest report per cluster and bundle is kept.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use hub_core::state::SessionId;
 use hub_core::state::command::{Act, Command};
+use parking_lot::Mutex;
 use proto_model::{Report, limits};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tonic::Status;
 
 use super::Responder;
 use super::publisher::{MissingRenderings, PreparedCommit};
 
 /// The result of an applied command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CommandOutput {
+pub(crate) struct CommandOutput {
     /// Index of the log entry.
-    pub index: u64,
+    pub(crate) index: u64,
     /// The result, for operators.
-    pub message: String,
+    pub(crate) message: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CommandError {
+pub(crate) enum CommandError {
     #[error("the hub's command queue is full; try again in a moment")]
     Busy,
     #[error("the hub is stopping; try again")]
@@ -37,16 +39,25 @@ pub enum CommandError {
     Rejected(String),
 }
 
+impl From<CommandError> for Status {
+    fn from(error: CommandError) -> Self {
+        match error {
+            CommandError::Rejected(reason) => Self::failed_precondition(reason),
+            other => Self::unavailable(other.to_string()),
+        }
+    }
+}
+
 pub(super) enum LeaderRequest {
     Command(Command, Responder),
     Operate(Act, Responder),
-    PreparedCommit(Arc<PreparedCommit>),
+    Publish(Arc<PreparedCommit>),
     Forget(String),
     StopPlanning,
 }
 
 #[derive(Clone)]
-pub struct LeaderHandle {
+pub(crate) struct LeaderHandle {
     requests: mpsc::Sender<LeaderRequest>,
     reports: Arc<ReportQueue>,
     missing: watch::Receiver<MissingRenderings>,
@@ -58,56 +69,54 @@ impl LeaderHandle {
         missing: watch::Receiver<MissingRenderings>,
         terms: watch::Receiver<Option<u64>>,
     ) -> (Self, mpsc::Receiver<LeaderRequest>, Arc<ReportQueue>) {
-        let (requests, drained) = mpsc::channel(limits::ASKS_WAITING_MAX);
+        let (requests, receiver) = mpsc::channel(limits::ASKS_WAITING_MAX);
         let reports = Arc::new(ReportQueue::default());
-        (Self { requests, reports: Arc::clone(&reports), missing, terms }, drained, reports)
+        (Self { requests, reports: Arc::clone(&reports), missing, terms }, receiver, reports)
     }
 
     /// `Some(n)` during this replica's nth term as leader, otherwise `None`.
-    #[must_use]
-    pub fn terms(&self) -> watch::Receiver<Option<u64>> {
+    pub(crate) fn terms(&self) -> watch::Receiver<Option<u64>> {
         self.terms.clone()
     }
 
     /// Proposes a command and waits until it is applied.
-    pub async fn command(&self, command: Command) -> Result<CommandOutput, CommandError> {
-        self.request(|responder| LeaderRequest::Command(command, responder)).await
+    pub(crate) async fn command(&self, command: Command) -> Result<CommandOutput, CommandError> {
+        self.call(|responder| LeaderRequest::Command(command, responder)).await
     }
 
     /// Like [`Self::command`], but fails with `Busy` if too many operator requests are queued.
-    pub async fn operate(&self, act: Act) -> Result<CommandOutput, CommandError> {
-        self.request(|responder| LeaderRequest::Operate(act, responder)).await
+    pub(crate) async fn operate(&self, act: Act) -> Result<CommandOutput, CommandError> {
+        self.call(|responder| LeaderRequest::Operate(act, responder)).await
     }
 
     /// Submits a rendered commit for publishing.
-    pub async fn prepared(&self, prepared: Arc<PreparedCommit>) -> Result<(), CommandError> {
-        self.requests.send(LeaderRequest::PreparedCommit(prepared)).await.map_err(|_| CommandError::Stopped)
+    pub(crate) async fn prepared(&self, prepared: Arc<PreparedCommit>) -> Result<(), CommandError> {
+        self.requests.send(LeaderRequest::Publish(prepared)).await.map_err(|_| CommandError::Stopped)
     }
 
     /// Discards the commit last submitted for a source.
-    pub async fn forget(&self, source: &str) {
+    pub(crate) async fn forget(&self, source: &str) {
         // A stopped loop publishes nothing, so the error does not matter.
         let _ = self.requests.send(LeaderRequest::Forget(source.to_owned())).await;
     }
 
     /// The additional renderings that the publisher needs from each source.
-    #[must_use]
-    pub fn missing(&self) -> watch::Receiver<MissingRenderings> {
+    pub(crate) fn missing(&self) -> watch::Receiver<MissingRenderings> {
         self.missing.clone()
     }
 
     /// Stops all planning, because a spoke has a newer generation than this hub ever issued.
-    pub async fn stop_planning(&self) {
+    pub(crate) async fn stop_planning(&self) {
         // A stopped loop plans nothing, so the error does not matter.
         let _ = self.requests.send(LeaderRequest::StopPlanning).await;
     }
 
     /// Queues a report; waits while the queue is full.
-    pub async fn report(&self, cluster: &str, session: SessionId, report: Report, at: Instant) {
+    pub(crate) async fn report(&self, cluster: &str, session: SessionId, report: Report, at: Instant) {
         self.reports.put(cluster, session, report, at).await;
     }
 
-    async fn request(&self, request: impl FnOnce(Responder) -> LeaderRequest) -> Result<CommandOutput, CommandError> {
+    async fn call(&self, request: impl FnOnce(Responder) -> LeaderRequest) -> Result<CommandOutput, CommandError> {
         let (responder, response) = oneshot::channel();
         self.requests.send(request(responder)).await.map_err(|_| CommandError::Stopped)?;
         response.await.map_err(|_| CommandError::Stopped)?
@@ -137,7 +146,7 @@ impl ReportQueue {
             // Register before checking, so that a `take` in between is not missed.
             let capacity = self.capacity.notified();
             {
-                let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut pending = self.pending.lock();
                 let key = (cluster.to_owned(), report.bundle.clone());
                 let known = pending.get(&key).map(|known| (known.session, known.since));
                 if known.is_some_and(|(known, _)| known > session) {
@@ -155,7 +164,7 @@ impl ReportQueue {
     }
 
     pub(super) fn take(&self) -> PendingReports {
-        let drained = std::mem::take(&mut *self.pending.lock().unwrap_or_else(PoisonError::into_inner));
+        let drained = std::mem::take(&mut *self.pending.lock());
         if !drained.is_empty() {
             self.capacity.notify_waiters();
         }

@@ -13,99 +13,130 @@ use proto_model::limits;
 use proto_wire::peer::ReadyRequest;
 use tracing::{debug, info, warn};
 
-use crate::app::{Hub, stopping};
-use crate::replicas::bodies::ReplicaId;
-use crate::replicas::{Replicas, with_timeout};
+use super::LeaderHandle;
+use crate::metrics::Metrics;
+use crate::replicas::{ReplicaId, Replicas, with_timeout};
+use crate::runtime::{StopSignal, stopping};
+use crate::status::StatusStore;
+use crate::storage::body_cache::BodyCache;
+use crate::storage::state_machine::{LogReader, Raft};
 
-pub async fn tend(hub: Arc<Hub>) {
-    let mut interval = tokio::time::interval(Duration::from_millis(limits::TEND_MILLIS));
-    let mut stop = hub.stop.clone();
-    loop {
-        tokio::select! {
-            () = stopping(&mut stop) => return,
-            _ = interval.tick() => {}
-        }
-        let members = hub.replicas.members();
-        let voters = members.iter().filter(|member| member.votes).count();
-        hub.metrics.voters.set(i64::try_from(voters).unwrap_or(i64::MAX));
-        hub.metrics.recovering.set(i64::from(hub.state().fleet().recovery.is_some()));
-        if hub.raft.was_removed(hub.replicas.own_id()) {
-            hub.raft.end_as_removed();
-        }
-        check_disk(&hub, &members);
-        hub.replicas.announce_address().await;
-        if hub.replicas.leads() {
-            if let Err(error) = hub.raft.finish_change().await {
-                debug!(%error, "a membership change is still in progress");
+pub(crate) struct MembershipManager {
+    raft: Raft,
+    replicas: Replicas,
+    status: Arc<StatusStore>,
+    bodies: Arc<BodyCache>,
+    leader: LeaderHandle,
+    metrics: Arc<Metrics>,
+    stop: StopSignal,
+    log: LogReader,
+}
+
+impl MembershipManager {
+    pub(crate) fn new(
+        raft: Raft,
+        replicas: Replicas,
+        status: Arc<StatusStore>,
+        bodies: Arc<BodyCache>,
+        leader: LeaderHandle,
+        metrics: Arc<Metrics>,
+        stop: StopSignal,
+    ) -> Self {
+        let log = replicas.log();
+        Self { raft, replicas, status, bodies, leader, metrics, stop, log }
+    }
+
+    pub(crate) async fn run(self) {
+        let mut interval = tokio::time::interval(Duration::from_millis(limits::TEND_MILLIS));
+        let mut stop = self.stop.clone();
+        loop {
+            tokio::select! {
+                () = stopping(&mut stop) => return,
+                _ = interval.tick() => {}
             }
-            raise_level(&hub, &members).await;
-            for learner in members.iter().filter(|member| !member.votes) {
-                hub.replicas.promote(learner, &members).await;
+            let members = self.replicas.members();
+            let voters = members.iter().filter(|member| member.votes).count();
+            self.metrics.voters.set(i64::try_from(voters).unwrap_or(i64::MAX));
+            self.metrics.recovering.set(i64::from(self.log.state().fleet().recovery.is_some()));
+            if self.raft.was_removed(self.replicas.own_id()) {
+                self.raft.end_as_removed();
+            }
+            self.check_disk(&members);
+            self.announce_address().await;
+            if self.replicas.is_leader() {
+                if let Err(error) = self.raft.finish_change().await {
+                    debug!(%error, "a membership change is still in progress");
+                }
+                self.raise_level(&members).await;
+                for learner in members.iter().filter(|member| !member.votes) {
+                    self.promote(learner, &members).await;
+                }
             }
         }
     }
-}
 
-const DISK_FAILING: &str = "disk writes keep failing (see the errors above), and the other replicas have a quorum without this one; \
-         free up or replace the disk, then restart";
-
-/// Stops this replica if its disk keeps failing and the others have a quorum. As leader it would block all progress.
-fn check_disk(hub: &Hub, members: &[Member]) {
-    let grace = Duration::from_secs(limits::DISK_REFUSED_SECS_MAX);
-    if hub.bodies.disk_failing_since().is_none_or(|since| since.elapsed() < grace) {
-        return;
-    }
-    let own_id = hub.replicas.own_id();
-    let voters = members.iter().filter(|member| member.votes);
-    let reachable = voters.clone().filter(|one| one.id != own_id && hub.status.remote().progress(one.id).is_some());
-    if reachable.count() > voters.count() / 2 {
-        hub.raft.end(DISK_FAILING);
-    }
-}
-
-/// Raises the feature level once every voter supports the new one.
-async fn raise_level(hub: &Hub, members: &[Member]) {
-    let own_id = hub.replicas.own_id();
-    let supports = |id| if id == own_id { Some(LEVEL) } else { hub.status.remote().level(id) };
-    let voters = members.iter().filter(|member| member.votes).map(|member| supports(member.id));
-    let Some(level) = agreed(hub.state().fleet().level, voters) else { return };
-    match hub.leader.command(Command::Level(level)).await {
-        Ok(_) => info!(level, "all replicas are upgraded; raised the feature level"),
-        Err(error) => debug!(%error, level, "cannot raise the feature level yet"),
-    }
-}
-
-impl Replicas {
-    /// Updates this replica's address in the membership list if it changed.
-    async fn announce_address(&self) {
-        let own_id = self.own_id();
-        let is_known = self.members().iter().any(|member| member.id == own_id && member.address == self.own_address());
-        // A replica that is still joining gets its address with its membership.
-        if is_known || self.members().iter().all(|member| member.id != own_id) {
+    /// Stops this replica if its disk keeps failing and the others have a quorum. As leader it would block all
+    /// progress.
+    fn check_disk(&self, members: &[Member]) {
+        let grace = Duration::from_secs(limits::DISK_REFUSED_SECS_MAX);
+        if self.bodies.disk_failing_since().is_none_or(|since| since.elapsed() < grace) {
             return;
         }
-        match self.change(own_id, Some(&self.own_address())).await {
-            Ok(()) => info!(address = self.own_address(), "announced this replica's address"),
+        let own_id = self.replicas.own_id();
+        let voters = members.iter().filter(|member| member.votes);
+        let reachable =
+            voters.clone().filter(|one| one.id != own_id && self.status.remote().progress(one.id).is_some());
+        if reachable.count() > voters.count() / 2 {
+            self.raft.end(DISK_FAILING);
+        }
+    }
+
+    /// Raises the feature level once every voter supports the new one.
+    async fn raise_level(&self, members: &[Member]) {
+        let own_id = self.replicas.own_id();
+        let supports = |id| if id == own_id { Some(LEVEL) } else { self.status.remote().level(id) };
+        let voters = members.iter().filter(|member| member.votes).map(|member| supports(member.id));
+        let Some(level) = agreed(self.log.state().fleet().level, voters) else { return };
+        match self.leader.command(Command::Level(level)).await {
+            Ok(_) => info!(level, "all replicas are upgraded; raised the feature level"),
+            Err(error) => debug!(%error, level, "cannot raise the feature level yet"),
+        }
+    }
+
+    /// Updates this replica's address in the membership list if it changed.
+    async fn announce_address(&self) {
+        let own_id = self.replicas.own_id();
+        let is_known = self
+            .replicas
+            .members()
+            .iter()
+            .any(|member| member.id == own_id && member.address == self.replicas.own_address());
+        // A replica that is still joining gets its address with its membership.
+        if is_known || self.replicas.members().iter().all(|member| member.id != own_id) {
+            return;
+        }
+        match self.replicas.change_membership(own_id, Some(&self.replicas.own_address())).await {
+            Ok(()) => info!(address = self.replicas.own_address(), "announced this replica's address"),
             Err(status) => debug!(reason = status.message(), "cannot announce this replica's address yet"),
         }
     }
 
     /// Promotes a learner to voter once it has caught up on the log and has all bodies.
     async fn promote(&self, learner: &Member, members: &[Member]) {
-        let own_id = self.own_id();
+        let own_id = self.replicas.own_id();
         let last = members.iter().find(|member| member.id == own_id).and_then(|member| member.index);
         let has_caught_up =
             learner.index.zip(last).is_some_and(|(there, here)| there + limits::PROMOTE_BEHIND_MAX >= here);
         if !has_caught_up {
             return;
         }
-        let Ok(mut client) = self.client(learner.id) else { return };
+        let Ok(mut client) = self.replicas.client(learner.id) else { return };
         let is_ready = match with_timeout(client.ready(ReadyRequest {})).await {
-            Ok(responder) => {
-                responder.get_ref().missing == 0
+            Ok(response) => {
+                response.get_ref().missing == 0
                     && learner
                         .index
-                        .is_some_and(|index| responder.get_ref().applied_index + limits::PROMOTE_BEHIND_MAX >= index)
+                        .is_some_and(|index| response.get_ref().applied_index + limits::PROMOTE_BEHIND_MAX >= index)
             }
             Err(_) => false,
         };
@@ -121,3 +152,6 @@ impl Replicas {
         }
     }
 }
+
+const DISK_FAILING: &str = "disk writes keep failing (see the errors above), and the other replicas have a quorum without this one; \
+         free up or replace the disk, then restart";

@@ -16,8 +16,9 @@ use proto_model::{Digest, limits};
 use tracing::{info, warn};
 
 use crate::replicas::Replicas;
-use crate::status::{StatusStore, unix_millis};
-use crate::storage::body_cache::Bodies;
+use crate::runtime::unix_millis;
+use crate::status::StatusStore;
+use crate::storage::body_cache::BodyCache;
 
 /// The sampling interval while a rollout is active.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
@@ -106,9 +107,9 @@ impl RolloutMonitor {
             return;
         }
         if is_impaired {
-            warn!(away, "many clusters disconnected at once, so the fault may be at the hub; rollouts are paused");
+            warn!(away, "many clusters disconnected at once, so the fault may be at the hub; rollouts are on hold");
         } else {
-            info!(away, "rollouts resumed; disconnected clusters are treated as offline again");
+            info!(away, "rollouts are no longer on hold; disconnected clusters are treated as offline again");
         }
     }
 

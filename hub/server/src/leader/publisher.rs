@@ -20,38 +20,39 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tracing::{error, info};
 
-use super::Refused;
+use super::CommandError;
+use crate::ROOT_SOURCE;
 use crate::metrics::Metrics;
-use crate::sources::ROOT_SOURCE;
-use crate::status::{StatusStore, unix_millis};
-use crate::storage::body_cache::Bodies;
+use crate::runtime::{panicked, unix_millis};
+use crate::status::StatusStore;
+use crate::storage::body_cache::BodyCache;
 use crate::storage::defects::{Defects, RenderNote};
-use crate::storage::state_machine::State;
+use crate::storage::state_machine::FleetState;
 
 /// A source's head commit, parsed and rendered. Its bodies are durable.
 #[derive(Clone)]
-pub struct PreparedCommit {
-    pub source: String,
-    pub commit: String,
-    pub catalog: Arc<Catalog>,
-    pub catalog_digest: Digest,
+pub(crate) struct PreparedCommit {
+    pub(crate) source: String,
+    pub(crate) commit: String,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) catalog_digest: Digest,
     /// The render recipes of its bundles.
-    pub wanted: Arc<desired::Wanted>,
-    pub renderings: Renderings,
+    pub(crate) wanted: Arc<desired::Wanted>,
+    pub(crate) renderings: Renderings,
     /// The Helm and Kustomize versions used.
-    pub tools: Tools,
+    pub(crate) tools: Tools,
     /// Defects that do not depend on a cluster.
-    pub defects: Vec<Defect>,
-    pub notes: Vec<RenderNote>,
+    pub(crate) defects: Vec<Defect>,
+    pub(crate) notes: Vec<RenderNote>,
 }
 
 /// The renderings that goals still need, by source.
-pub type MissingRenderings = BTreeMap<String, RenderRequest>;
+pub(crate) type MissingRenderings = BTreeMap<String, RenderRequest>;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct RenderRequest {
-    pub commit: String,
-    pub inputs: Arc<Vec<RenderInput>>,
+pub(crate) struct RenderRequest {
+    pub(crate) commit: String,
+    pub(crate) inputs: Arc<Vec<RenderInput>>,
 }
 
 /// Keeps a command far below the size limit of an entry.
@@ -170,10 +171,10 @@ impl Publisher {
             self.dirty.remove(&source);
             return Ok(None);
         };
-        let (bodies, guard, work) = (Arc::clone(&self.bodies), self.guard.clone(), state.clone());
+        let (bodies, guard, owned) = (Arc::clone(&self.bodies), self.guard.clone(), state.clone());
         let (all, last) = (self.catalogs(), self.last.get(&source).cloned());
-        let computed = spawn_blocking(move || plan(work.fleet(), head, all, &bodies, &guard, last.as_deref())).await;
-        let computed = computed.map_err(|_| "publishing panicked; this is a bug in drover-hub".to_owned())?;
+        let computed = spawn_blocking(move || plan(owned.fleet(), head, all, &bodies, &guard, last.as_deref())).await;
+        let computed = computed.map_err(|_| panicked("publishing"))?;
         match computed {
             Ok(Planned::Declaration(command)) => {
                 // Goals follow once the clusters have their numbers.
@@ -211,9 +212,9 @@ impl Publisher {
         let own = entry.commands.iter().filter(|command| is_publish_command(command)).count();
         let Some((source, remaining)) = self.in_flight.take() else { return };
         let remaining = remaining.saturating_sub(own);
-        if let Some(refused) = error.filter(|_| own > 0) {
+        if let Some(error) = error.filter(|_| own > 0) {
             self.dirty.remove(&source);
-            self.failed(&source, &refused.to_string());
+            self.failed(&source, &error.to_string());
         } else if remaining == 0 {
             self.took_effect(&source);
         }
@@ -313,7 +314,7 @@ fn facts(cluster: &Cluster) -> Option<(u32, BTreeMap<String, String>)> {
     is_assignable.then(|| (cluster.number, cluster.labels()))
 }
 
-pub fn assignable(fleet: &Fleet) -> impl Iterator<Item = ClusterFacts> {
+pub(crate) fn assignable(fleet: &Fleet) -> impl Iterator<Item = ClusterFacts> {
     fleet.clusters.iter().filter_map(|(name, cluster)| {
         let (number, labels) = facts(cluster)?;
         Some(ClusterFacts { number, name: name.clone(), labels })
@@ -356,8 +357,8 @@ fn plan(
     }
     // The per-cluster bundle limit needs the goals of all bundles, but only if the fleet has enough bundles to exceed
     // it.
-    let new_items = head.catalog.bundles.keys().filter(|name| !fleet.bundles.contains_key(*name)).count();
-    let is_below_limit = fleet.bundles.len() + new_items <= limits::BUNDLES_PER_CLUSTER_MAX;
+    let new_bundles = head.catalog.bundles.keys().filter(|name| !fleet.bundles.contains_key(*name)).count();
+    let is_below_limit = fleet.bundles.len() + new_bundles <= limits::BUNDLES_PER_CLUSTER_MAX;
     let mut computed =
         GoalInputs { head, all, clusters: assignable(fleet).collect(), bundles: BTreeSet::new(), error_count: 0 };
     let common = computed.common();
@@ -413,14 +414,14 @@ fn hold_crowded(fleet: &Fleet, catalog: &Catalog, goals: &mut Goals) {
 
 /// Commands that record renderings not yet in the log.
 fn rendered(fleet: &Fleet, prepared: &PreparedCommit) -> Vec<Command> {
-    let new_items: Vec<(Digest, Digest)> = prepared
+    let unrecorded: Vec<(Digest, Digest)> = prepared
         .renderings
         .done
         .iter()
         .filter(|(input, rendering)| fleet.renderings.get(*input) != Some(&rendering.variant))
         .map(|(input, rendering)| (*input, rendering.variant))
         .collect();
-    new_items.chunks(RENDERINGS_PER_COMMAND).map(|chunk| Command::Rendered { renderings: chunk.to_vec() }).collect()
+    unrecorded.chunks(RENDERINGS_PER_COMMAND).map(|chunk| Command::Rendered { renderings: chunk.to_vec() }).collect()
 }
 
 /// Stores the bodies that the goals reference, and returns the head to publish.

@@ -9,18 +9,16 @@ use std::time::{Duration, Instant};
 use hub_core::leader::proposals::is_news;
 use hub_core::state::SessionId;
 use hub_core::state::command::{Command, Entry};
-use proto_model::delta::ToHub;
 use proto_model::{Report, limits};
 use proto_wire::peer::command_response::Outcome;
-use proto_wire::peer::{ClusterReport, CommandRequest, ReportRequest, Session};
-use proto_wire::to_hub;
+use proto_wire::peer::{CommandRequest, ReportRequest};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::Status;
 use tracing::debug;
 
-use crate::leader::{CommandError, CommandOutput};
-use crate::replicas::{Replicas, with_timeout};
+use super::{CommandError, CommandOutput};
+use crate::replicas::{Replicas, report_codec, with_timeout};
 use crate::storage::state_machine::{Applied, FleetState};
 
 /// A cluster and a bundle.
@@ -29,6 +27,7 @@ type ReportKey = (String, String);
 struct PendingReport {
     session: SessionId,
     report: Arc<Report>,
+    /// When and to which leader it was last sent.
     sent: Option<(Instant, u64)>,
 }
 
@@ -39,7 +38,7 @@ impl PendingReport {
     }
 }
 
-pub struct Relay {
+pub(crate) struct Relay {
     replicas: Replicas,
     applied: watch::Receiver<Applied>,
     /// Reports that this replica's Fleet does not reflect yet.
@@ -49,14 +48,13 @@ pub struct Relay {
 }
 
 impl Relay {
-    #[must_use]
-    pub fn new(replicas: Replicas, applied: watch::Receiver<Applied>) -> Self {
+    pub(crate) fn new(replicas: Replicas, applied: watch::Receiver<Applied>) -> Self {
         Self { replicas, applied, pending: BTreeMap::new(), checked_index: 0 }
     }
 
     /// Forwards a command and waits until this replica has applied it. After `NoLeader` the result is unknown, and the
     /// caller may retry.
-    pub fn command(
+    pub(crate) fn command(
         &self,
         to: u64,
         command: Command,
@@ -64,7 +62,7 @@ impl Relay {
         let (replicas, mut applied) = (self.replicas.clone(), self.applied.clone());
         async move {
             let forward = async {
-                let done = replicas.command(to, command).await?;
+                let done = forward_command(&replicas, to, command).await?;
                 let applied_here = applied.wait_for(|now| now.index >= done.index).await;
                 applied_here.map(|_| done).map_err(|_| CommandError::Stopped)
             };
@@ -74,14 +72,14 @@ impl Relay {
     }
 
     /// Queues reports for forwarding.
-    pub fn enqueue(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
+    pub(crate) fn enqueue(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
         for (cluster, session, report) in reports {
             self.pending.insert((cluster, report.bundle.clone()), PendingReport { session, report, sent: None });
         }
     }
 
     /// Requeues reports that Fleet does not reflect. An older report may have reached the leader after a newer one.
-    pub fn requeue_unapplied(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
+    pub(crate) fn requeue_unapplied(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
         let state = FleetState::of(&self.applied.borrow());
         if std::mem::replace(&mut self.checked_index, state.index) == state.index {
             return;
@@ -95,16 +93,12 @@ impl Relay {
     }
 
     /// Called when this replica becomes the leader and no longer forwards.
-    pub fn end(&self) {
-        self.is_heard(true);
-    }
-
-    fn is_heard(&self, is_heard: bool) {
-        self.replicas.is_heard.send_if_modified(|before| std::mem::replace(before, is_heard) != is_heard);
+    pub(crate) fn end(&self) {
+        self.replicas.set_forwarding_ok(true);
     }
 
     /// Sends the reports that are due, after dropping those that Fleet already reflects or does not need.
-    pub async fn report(&mut self, to: u64) {
+    pub(crate) async fn send_reports(&mut self, to: u64) {
         let state = FleetState::of(&self.applied.borrow());
         self.pending.retain(|(cluster, _), one| is_news(state.fleet(), cluster, one.session, &one.report));
         let due = self.pending.iter().filter(|(_, one)| one.is_due(to));
@@ -112,14 +106,14 @@ impl Relay {
         for part in due.chunks(limits::RELAYED_REPORTS_MAX) {
             let reports = part.iter().filter_map(|key| {
                 let one = self.pending.get(key)?;
-                encode(&key.0, one.session, &one.report, 0)
+                report_codec::encode(&key.0, one.session, &one.report, 0)
             });
             let request = ReportRequest { reports: reports.collect() };
-            if let Err(status) = self.replicas.report(to, request).await {
+            if let Err(status) = forward_reports(&self.replicas, to, request).await {
                 debug!(reason = status.message(), "cannot forward reports to the leader; will retry");
-                return self.is_heard(false);
+                return self.replicas.set_forwarding_ok(false);
             }
-            self.is_heard(true);
+            self.replicas.set_forwarding_ok(true);
             for key in part {
                 if let Some(one) = self.pending.get_mut(key) {
                     one.sent = Some((Instant::now(), to));
@@ -127,69 +121,23 @@ impl Relay {
             }
         }
         if self.pending.is_empty() {
-            self.is_heard(true);
+            self.replicas.set_forwarding_ok(true);
         }
     }
 }
 
-impl Replicas {
-    async fn command(&self, to: u64, command: Command) -> Result<CommandOutput, CommandError> {
-        let entry = Entry { parent: 0, at_unix_millis: 0, commands: vec![command] }.encode();
-        let mut client = self.client(to).map_err(|_| CommandError::NoLeader)?;
-        let response = client.command(CommandRequest { entry: entry.into() }).await;
-        match response.map(|response| response.into_inner().outcome) {
-            Ok(Some(Outcome::Done(done))) => Ok(CommandOutput { index: done.applied_index, message: done.message }),
-            Ok(Some(Outcome::Refused(reason))) => Err(CommandError::Rejected(reason)),
-            Ok(None) | Err(_) => Err(CommandError::NoLeader),
-        }
-    }
-
-    async fn report(&self, to: u64, request: ReportRequest) -> Result<(), Status> {
-        let mut client = self.client(to)?;
-        with_timeout(client.report(request)).await.map(drop)
+async fn forward_command(replicas: &Replicas, to: u64, command: Command) -> Result<CommandOutput, CommandError> {
+    let entry = Entry { parent: 0, at_unix_millis: 0, commands: vec![command] }.encode();
+    let mut client = replicas.client(to).map_err(|_| CommandError::NoLeader)?;
+    let response = client.command(CommandRequest { entry: entry.into() }).await;
+    match response.map(|response| response.into_inner().outcome) {
+        Ok(Some(Outcome::Done(done))) => Ok(CommandOutput { index: done.applied_index, message: done.message }),
+        Ok(Some(Outcome::Refused(reason))) => Err(CommandError::Rejected(reason)),
+        Ok(None) | Err(_) => Err(CommandError::NoLeader),
     }
 }
 
-/// Encodes a report as sync protocol messages. `None` if it is too large, which a stream would already have rejected.
-pub(super) fn encode(
-    cluster: &str,
-    session: SessionId,
-    report: &Report,
-    since_unix_millis: u64,
-) -> Option<ClusterReport> {
-    use prost::Message as _;
-    let messages = to_hub::encode(&ToHub::Report(report.clone())).ok()?;
-    let messages = messages.iter().map(|message| message.encode_to_vec().into()).collect();
-    Some(ClusterReport {
-        cluster: cluster.to_owned(),
-        messages,
-        since_unix_millis,
-        session: Some(self::session(session)),
-    })
-}
-
-pub(super) fn session(id: SessionId) -> Session {
-    Session { incarnation: id.incarnation, number: id.number }
-}
-
-pub(super) fn session_id(session: Session) -> SessionId {
-    SessionId { incarnation: session.incarnation, number: session.number }
-}
-
-/// The inverse of [`encode`]. Replicas of the previous version send no session.
-pub(super) fn decode(report: &ClusterReport) -> Result<(Option<SessionId>, Report), Status> {
-    use prost::Message as _;
-    let bad =
-        |what: String| Status::invalid_argument(format!("invalid report from cluster {}: {what}", report.cluster));
-    let mut reader = to_hub::Reader::default();
-    for message in &report.messages {
-        let message =
-            proto_wire::sync::SpokeMessage::decode(message.clone()).map_err(|error| bad(error.to_string()))?;
-        match reader.accept(message).map_err(|error| bad(error.to_string()))? {
-            Some(ToHub::Report(decoded)) => return Ok((report.session.map(session_id), decoded)),
-            Some(_) => return Err(bad("unexpected message type".into())),
-            None => {}
-        }
-    }
-    Err(bad("the report is truncated".into()))
+async fn forward_reports(replicas: &Replicas, to: u64, request: ReportRequest) -> Result<(), Status> {
+    let mut client = replicas.client(to)?;
+    with_timeout(client.report(request)).await.map(drop)
 }

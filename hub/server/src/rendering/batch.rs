@@ -13,31 +13,31 @@ pub(super) struct Batch {
     /// Total size of the files.
     pub(super) bytes: u64,
     /// Git object ids of the files. Identical files are loaded once.
-    held: BTreeSet<String>,
+    loaded: BTreeSet<String>,
 }
 
 impl Batch {
     /// The extra bytes and the number of files that `input` adds. Stops after the first file beyond `bundle_max`, which
     /// is enough for the renderer to reject the bundle.
-    fn adds(&self, input: &RenderInput, sizes: &BTreeMap<String, u64>, bundle_max: u64) -> (u64, usize) {
-        let (mut adds, mut own, mut ids) = (0, 0, BTreeSet::new());
+    fn added_by(&self, input: &RenderInput, sizes: &BTreeMap<String, u64>, bundle_max: u64) -> (u64, usize) {
+        let (mut added, mut own, mut ids) = (0, 0, BTreeSet::new());
         for (count, file) in input.all_files().enumerate() {
             if own > bundle_max {
-                return (adds, count);
+                return (added, count);
             }
             let size = sizes.get(&file.path).copied().unwrap_or_default();
             own += size;
-            if !self.held.contains(&file.id) && ids.insert(&file.id) {
-                adds += size;
+            if !self.loaded.contains(&file.id) && ids.insert(&file.id) {
+                added += size;
             }
         }
-        (adds, input.all_files().count())
+        (added, input.all_files().count())
     }
 
-    fn take(&mut self, input: RenderInput, files: usize, bytes: u64) {
+    fn push(&mut self, input: RenderInput, files: usize, bytes: u64) {
         for file in input.all_files().take(files) {
             self.paths.insert(file.path.clone());
-            self.held.insert(file.id.clone());
+            self.loaded.insert(file.id.clone());
         }
         self.bytes += bytes;
         self.inputs.push(input);
@@ -53,12 +53,12 @@ pub(super) fn batches(
 ) -> Vec<Batch> {
     let (mut batches, mut current) = (Vec::new(), Batch::default());
     for input in inputs {
-        let (mut bytes, mut files) = current.adds(&input, sizes, bundle_max);
+        let (mut bytes, mut files) = current.added_by(&input, sizes, bundle_max);
         if !current.inputs.is_empty() && current.bytes + bytes > max {
             batches.push(std::mem::take(&mut current));
-            (bytes, files) = current.adds(&input, sizes, bundle_max);
+            (bytes, files) = current.added_by(&input, sizes, bundle_max);
         }
-        current.take(input, files, bytes);
+        current.push(input, files, bytes);
     }
     if !current.inputs.is_empty() {
         batches.push(current);
@@ -67,7 +67,7 @@ pub(super) fn batches(
 }
 
 /// The paths that fit into `budget` bytes, taken in order, and the remaining budget.
-pub(super) fn first_within(
+pub(crate) fn first_within(
     paths: BTreeSet<String>,
     sizes: &BTreeMap<String, u64>,
     budget: u64,
@@ -99,7 +99,7 @@ mod tests {
         RenderInput { bundle: bundle.to_owned(), files, ..RenderInput::default() }
     }
 
-    fn shown(batches: &[Batch]) -> Vec<String> {
+    fn describe(batches: &[Batch]) -> Vec<String> {
         let one = |batch: &Batch| {
             let bundles: Vec<&str> = batch.inputs.iter().map(|input| &*input.bundle).collect();
             let paths: Vec<&str> = batch.paths.iter().map(|path| &**path).collect();
@@ -119,7 +119,7 @@ mod tests {
             input("none", &sizes, &[]),
         ];
         let expected = ["one two three reads a base c same (90)", "four none reads b base (80)"];
-        assert_eq!(shown(&batches(inputs, &sizes, 100, 100)), expected);
+        assert_eq!(describe(&batches(inputs, &sizes, 100, 100)), expected);
         assert!(batches(Vec::new(), &sizes, 100, 100).is_empty());
     }
 
@@ -127,7 +127,7 @@ mod tests {
     fn reads_oversized_bundle_only_past_the_limit() {
         let sizes = sizes(&[("a", 40), ("b", 41), ("c", 42), ("d", 43)]);
         let inputs = vec![input("large", &sizes, &["a", "b", "c", "d"]), input("small", &sizes, &["d"])];
-        assert_eq!(shown(&batches(inputs, &sizes, 80, 120)), ["large reads a b (81)", "small reads d (43)"]);
+        assert_eq!(describe(&batches(inputs, &sizes, 80, 120)), ["large reads a b (81)", "small reads d (43)"]);
     }
 
     #[test]

@@ -6,10 +6,10 @@ use hub_core::desired::{ClusterFacts, Combination, Instance, RenderInput, Render
 use hub_core::state::Fleet;
 use proto_model::{Digest, Object};
 
-use crate::storage::body_cache::Bodies;
+use crate::storage::body_cache::BodyCache;
 
 /// The per-cluster inputs of the templates that have been rendered.
-pub(super) fn inputs(
+pub(crate) fn inputs(
     combinations: &[Combination],
     clusters: &[ClusterFacts],
     renderings: &Renderings,
@@ -34,7 +34,8 @@ impl LatestVariants {
         }
     }
 
-    /// Sets [`Instance::previous`]: the newest goal first, then the running variant, also of bundles that this one replaces.
+    /// Sets [`Instance::previous`]: the newest goal first, then the running variant, including those of the bundles
+    /// that this one replaces.
     pub(super) fn set_previous(&self, input: &mut RenderInput, fleet: &Fleet, bodies: &BodyCache) {
         let Some(instance) = &mut input.instance else { return };
         let number = fleet.clusters.get(&instance.cluster).map(|cluster| cluster.number);
@@ -51,8 +52,8 @@ impl LatestVariants {
     }
 }
 
-/// The objects of the template and of the previous variants; `None` while a body is missing on this replica. Rendering without it
-/// would change the cluster's passwords.
+/// The objects of the template and of the previous variants; `None` while a body is missing on this replica. Rendering
+/// without it would change the cluster's passwords.
 pub(super) fn load(instance: &Instance, bodies: &BodyCache) -> Option<(Vec<Object>, Vec<Object>)> {
     let objects = |digests: &[Digest]| -> Option<Vec<Object>> {
         digests.iter().map(|digest| Some(Object { digest: *digest, body: bodies.get(digest)? })).collect()

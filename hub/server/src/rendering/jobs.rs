@@ -5,11 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::stream::{SelectAll, Stream, StreamExt as _, once};
 use hub_core::desired::RenderInput;
+use parking_lot::Mutex;
 use proto_model::Digest;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -48,11 +49,7 @@ pub(super) struct Wanted(Arc<Mutex<BTreeSet<Digest>>>);
 
 impl Wanted {
     pub(super) fn has(&self, input: &Digest) -> bool {
-        self.lock().contains(input)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<Digest>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().contains(input)
     }
 }
 
@@ -86,18 +83,18 @@ impl<T> Default for Jobs<T> {
 
 impl<T> Drop for Jobs<T> {
     fn drop(&mut self) {
-        self.wanted.lock().clear();
+        self.wanted.0.lock().clear();
     }
 }
 
 impl<T: Send + 'static> Jobs<T> {
     /// Replaces the set of wanted inputs.
     pub(super) fn want(&mut self, inputs: BTreeSet<Digest>) {
-        *self.wanted.lock() = inputs;
+        *self.wanted.0.lock() = inputs;
     }
 
     pub(super) fn want_also(&mut self, inputs: impl IntoIterator<Item = Digest>) {
-        self.wanted.lock().extend(inputs);
+        self.wanted.0.lock().extend(inputs);
     }
 
     /// Starts a job, which ends when its reporter is dropped. Returns the job's id.
@@ -123,7 +120,7 @@ impl<T: Send + 'static> Jobs<T> {
 
     /// Whether any wanted input has no result yet.
     pub(super) fn has_unfinished(&self) -> bool {
-        let wanted = self.wanted.lock();
+        let wanted = self.wanted.0.lock();
         self.unfinished.values().flatten().any(|input| wanted.contains(input))
     }
 
@@ -186,7 +183,7 @@ mod tests {
         reporter.unwrap()
     }
 
-    fn run(name: &str, outcome: u8) -> Option<JobEvent<u8>> {
+    fn finished(name: &str, outcome: u8) -> Option<JobEvent<u8>> {
         Some(JobEvent::Finished(Box::new((input(name), outcome))))
     }
 
@@ -199,12 +196,12 @@ mod tests {
         assert!(jobs.has(&input("slow").digest) && jobs.next_now().is_none());
         first.report(input("quick"), 1);
         second.report(input("other"), 2);
-        let mut event = [jobs.next_now(), jobs.next_now()].map(|event| match event {
+        let mut events = [jobs.next_now(), jobs.next_now()].map(|event| match event {
             Some(JobEvent::Finished(finished)) => (finished.0.bundle, finished.1),
             _ => Default::default(),
         });
-        event.sort();
-        assert_eq!(event, [("other".to_owned(), 2), ("quick".to_owned(), 1)]);
+        events.sort();
+        assert_eq!(events, [("other".to_owned(), 2), ("quick".to_owned(), 1)]);
         assert!(jobs.has_unfinished() && !jobs.has(&input("quick").digest));
         assert!(jobs.is_running(0) && !jobs.is_running(1));
         first.report(input("slow"), 3);

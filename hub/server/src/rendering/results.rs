@@ -16,28 +16,29 @@ use proto_model::{Digest, limits};
 use tokio::sync::Semaphore;
 use tokio::time::sleep_until;
 
+use super::RenderService;
 use super::batch::{Batch, batches};
 use super::instances::LatestVariants;
 use super::jobs::{JobEvent, Jobs, Reporter};
 use super::retry::RetryQueue;
 use super::scheduler::Scheduler;
-use super::worker::{BatchRun, JobState, RenderOutcome, RenderSteps, bundle, internal_failure};
-use crate::app::Hub;
+use super::worker::{BatchRun, JobState, RenderOutcome, RenderSteps, internal_failure, render_bundle};
 use crate::fetch_limiter::FetchLimiter;
-use crate::leader::{Defects, RenderNote};
-use crate::storage::body_cache::Bodies;
+use crate::runtime::{panicked, sleep_until_some};
+use crate::storage::body_cache::BodyCache;
+use crate::storage::defects::{Defects, RenderNote};
 
-const HANDOVER: Duration = Duration::from_secs(limits::RENDER_HANDOVER_SECS);
+const SUBMIT_DEADLINE: Duration = Duration::from_secs(limits::RENDER_HANDOVER_SECS);
 
-pub(super) struct RenderResults {
-    hub: Arc<Hub>,
+pub(crate) struct RenderResults {
+    service: Arc<RenderService>,
     source: String,
     mirror: PathBuf,
     /// Permanent errors, by input digest.
     failed: BTreeMap<Digest, Vec<Defect>>,
     retries: RetryQueue,
     /// Notes by input digest, loaded from the log on first use.
-    noted_by_input: Option<BTreeMap<Digest, Vec<Defect>>>,
+    notes_by_input: Option<BTreeMap<Digest, Vec<Defect>>>,
     jobs: Jobs<RenderOutcome>,
     quotas: SourceQuotas,
     latest: LatestVariants,
@@ -56,28 +57,28 @@ struct SourceQuotas {
     /// Limits chart downloads.
     fetches: Arc<FetchLimiter>,
     /// Limits the batches in memory.
-    batches_to_run: Arc<Semaphore>,
+    batches: Arc<Semaphore>,
 }
 
 impl Default for SourceQuotas {
     fn default() -> Self {
-        let batches_to_run = Arc::new(Semaphore::new(limits::RENDER_PARTS_MAX));
-        Self { scheduler: Arc::default(), fetches: Arc::default(), batches_to_run }
+        let batches = Arc::new(Semaphore::new(limits::RENDER_PARTS_MAX));
+        Self { scheduler: Arc::default(), fetches: Arc::default(), batches }
     }
 }
 
 impl RenderResults {
-    pub(super) fn new(hub: Arc<Hub>, source: String, mirror: PathBuf) -> Self {
+    pub(crate) fn new(service: Arc<RenderService>, source: String, mirror: PathBuf) -> Self {
         let (failed, retries, jobs) = (BTreeMap::new(), RetryQueue::default(), Jobs::default());
         let (fresh, since, error) = (Renderings::default(), None, None);
-        let (noted_by_input, quotas) = (None, SourceQuotas::default());
+        let (notes_by_input, quotas) = (None, SourceQuotas::default());
         Self {
-            hub,
+            service,
             source,
             mirror,
             failed,
             retries,
-            noted_by_input,
+            notes_by_input,
             jobs,
             quotas,
             latest: LatestVariants::default(),
@@ -89,13 +90,14 @@ impl RenderResults {
 
     /// Switches to a new commit that needs `current`, and drops everything else. The previous commit's notes are kept,
     /// because the leader may request the same renderings again shortly.
-    pub(super) fn switch_commit(&mut self, current: &BTreeSet<Digest>, before: Option<&[RenderNote]>) {
-        let (hub, source) = (&self.hub, &self.source);
-        let noted_by_input =
-            self.noted_by_input.get_or_insert_with(|| stored_notes(hub.state().fleet(), source, &hub.bodies));
+    pub(crate) fn switch_commit(&mut self, current: &BTreeSet<Digest>, before: Option<&[RenderNote]>) {
+        let (service, source) = (&self.service, &self.source);
+        let notes_by_input = self
+            .notes_by_input
+            .get_or_insert_with(|| stored_notes(service.log.state().fleet(), source, &service.bodies));
         if let Some(before) = before {
-            let before: BTreeSet<Digest> = before.iter().map(|noted_by_input| noted_by_input.rendering).collect();
-            noted_by_input.retain(|input, _| current.contains(input) || before.contains(input));
+            let before: BTreeSet<Digest> = before.iter().map(|note| note.rendering).collect();
+            notes_by_input.retain(|input, _| current.contains(input) || before.contains(input));
         }
         self.failed.retain(|input, _| current.contains(input));
         self.retries.retain(current);
@@ -107,36 +109,36 @@ impl RenderResults {
     }
 
     /// Marks additional inputs as wanted.
-    pub(super) fn want_also(&mut self, inputs: &[RenderInput]) {
+    pub(crate) fn want_also(&mut self, inputs: &[RenderInput]) {
         self.jobs.want_also(inputs.iter().map(|input| input.digest));
     }
 
     /// When the next retry is due.
-    pub(super) fn due(&self) -> Option<Instant> {
+    pub(crate) fn due(&self) -> Option<Instant> {
         self.retries.next(|input| self.jobs.has(input))
     }
 
-    pub(super) fn due_now(&self) -> Vec<RenderInput> {
+    pub(crate) fn due_now(&self) -> Vec<RenderInput> {
         self.retries.due(Instant::now(), |input| self.jobs.has(input))
     }
 
     /// Postpones the due retries that could not be started.
-    pub(super) fn postpone(&mut self) {
+    pub(crate) fn postpone(&mut self) {
         self.retries.postpone(Instant::now(), |input| self.jobs.has(input));
     }
 
     /// Adds the results for `inputs` to `renderings`: cached ones, and new ones that finish before the deadline.
     /// `before` holds the previous commit's results.
-    pub(super) async fn render(
+    pub(crate) async fn render(
         &mut self,
         inputs: Vec<RenderInput>,
         snapshot: &Snapshot,
         before: Option<&Renderings>,
         renderings: &mut Renderings,
     ) -> Result<(), String> {
-        let deadline = Instant::now() + HANDOVER;
+        let deadline = Instant::now() + SUBMIT_DEADLINE;
         while let Some(event) = self.jobs.next_now() {
-            self.take(event);
+            self.record(event);
         }
         let missing = self.missing(inputs, before, renderings);
         if !missing.is_empty() {
@@ -144,7 +146,7 @@ impl RenderResults {
             let job = self.start(missing, snapshot).await?;
             while self.jobs.is_running(job) {
                 tokio::select! {
-                    event = self.jobs.next() => self.take(event),
+                    event = self.jobs.next() => self.record(event),
                     () = sleep_until(deadline.into()) => break,
                 }
             }
@@ -167,7 +169,7 @@ impl RenderResults {
         before: Option<&Renderings>,
         renderings: &mut Renderings,
     ) -> Vec<RenderInput> {
-        let (state, now) = (self.hub.state(), Instant::now());
+        let (state, now) = (self.service.log.state(), Instant::now());
         let before = |input: &RenderInput| before?.done.get(&input.digest).cloned();
         let (mut missing, mut seen) = (Vec::new(), BTreeSet::new());
         for mut input in inputs {
@@ -181,12 +183,12 @@ impl RenderResults {
             let is_retrying = self.retries.is_backing_off(digest, now) || is_running && self.retries.has(digest);
             if self.failed.contains_key(digest) || is_retrying {
                 renderings.failed.insert(input.digest);
-            } else if let Some(rendering) = cached(state.fleet(), &self.hub.bodies, &input, before(&input)) {
+            } else if let Some(rendering) = cached(state.fleet(), &self.service.bodies, &input, before(&input)) {
                 // Another source may have rendered it.
                 self.retries.settled(digest);
                 renderings.done.insert(input.digest, rendering);
             } else if !is_running {
-                self.latest.set_previous(&mut input, state.fleet(), &self.hub.bodies);
+                self.latest.set_previous(&mut input, state.fleet(), &self.service.bodies);
                 missing.push(input);
             }
         }
@@ -206,29 +208,29 @@ impl RenderResults {
                     (batch, files)
                 })
                 .collect();
-        let (hub, mirror, quotas) = (Arc::clone(&self.hub), self.mirror.clone(), self.quotas.clone());
+        let (service, mirror, quotas) = (Arc::clone(&self.service), self.mirror.clone(), self.quotas.clone());
         Ok(self.jobs.start(digests.into_iter(), |reporter| {
-            tokio::spawn(job(hub, mirror, batches_to_run, quotas, reporter));
+            tokio::spawn(run_job(service, mirror, batches_to_run, quotas, reporter));
         }))
     }
 
     /// Resolves when all running renderings have finished, or some time after the first result. Cancel-safe.
-    pub(super) async fn wait_for_results(&mut self) {
+    pub(crate) async fn wait_for_results(&mut self) {
         while self.error.is_none() && (self.since.is_none() || self.jobs.has_unfinished()) {
-            let due = self.since.map(|since| since + HANDOVER);
+            let due = self.since.map(|since| since + SUBMIT_DEADLINE);
             tokio::select! {
-                event = self.jobs.next() => self.take(event),
-                () = crate::sources::reached(due) => return,
+                event = self.jobs.next() => self.record(event),
+                () = sleep_until_some(due) => return,
             }
         }
     }
 
-    fn take(&mut self, event: JobEvent<RenderOutcome>) {
+    fn record(&mut self, event: JobEvent<RenderOutcome>) {
         let now = Instant::now();
         let (input, outcome) = match event {
             JobEvent::Finished(finished) => *finished,
             JobEvent::Skipped => return self.error = Some("a cancelled rendering is needed again".into()),
-            JobEvent::Lost => return self.error = Some(crate::sources::panicked("rendering")),
+            JobEvent::Lost => return self.error = Some(panicked("rendering")),
         };
         self.since.get_or_insert(now);
         let digest = input.digest;
@@ -236,7 +238,7 @@ impl RenderResults {
             RenderOutcome::Rendered(rendering, notes) => {
                 self.retries.settled(&digest);
                 if !notes.is_empty() {
-                    self.noted_by_input.get_or_insert_default().insert(digest, notes);
+                    self.notes_by_input.get_or_insert_default().insert(digest, notes);
                 }
                 self.latest.record(&input, rendering.variant);
                 self.fresh.done.insert(digest, rendering);
@@ -251,7 +253,7 @@ impl RenderResults {
         self.fresh.failed.insert(digest);
     }
 
-    pub(super) fn defects(&self, inputs: &[(Digest, String)]) -> Vec<Defect> {
+    pub(crate) fn defects(&self, inputs: &[(Digest, String)]) -> Vec<Defect> {
         let of = |(input, bundle): &(Digest, String)| {
             let failed = self.failed.get(input).map_or(&[][..], |defects| defects);
             let found = failed.iter().chain(self.retries.defects(input));
@@ -261,28 +263,23 @@ impl RenderResults {
     }
 
     /// Whether the input is being rendered for the first time, as opposed to retried.
-    pub(super) fn is_in_flight(&self, input: &Digest) -> bool {
+    pub(crate) fn is_in_flight(&self, input: &Digest) -> bool {
         self.jobs.has(input) && !self.retries.has(input)
     }
 
-    pub(super) fn notes(&self, inputs: &[(Digest, String)]) -> Vec<RenderNote> {
-        let noted_by_input = |(rendering, bundle): &(Digest, String)| {
-            let notes = self
-                .noted_by_input
-                .as_ref()
-                .and_then(|noted_by_input| noted_by_input.get(rendering))
-                .into_iter()
-                .flatten();
+    pub(crate) fn notes(&self, inputs: &[(Digest, String)]) -> Vec<RenderNote> {
+        let notes_of = |(rendering, bundle): &(Digest, String)| {
+            let notes = self.notes_by_input.as_ref().and_then(|all| all.get(rendering)).into_iter().flatten();
             let note = |note: &Defect| RenderNote { note: note.clone().holding(bundle), rendering: *rendering };
             notes.map(note).collect::<Vec<_>>()
         };
-        inputs.iter().flat_map(noted_by_input).collect()
+        inputs.iter().flat_map(notes_of).collect()
     }
 }
 
 /// Renders the batches in order, each as soon as its files fit in memory.
-async fn job(
-    hub: Arc<Hub>,
+async fn run_job(
+    service: Arc<RenderService>,
     mirror: PathBuf,
     batches_to_run: Vec<(Batch, Snapshot)>,
     quotas: SourceQuotas,
@@ -290,7 +287,7 @@ async fn job(
 ) {
     let (job, reporter) = (Arc::new(JobState::default()), Arc::new(reporter));
     for (Batch { inputs, paths, bytes, .. }, mut files) in batches_to_run {
-        let own = Arc::clone(&quotas.batches_to_run).acquire_owned().await.ok();
+        let own = Arc::clone(&quotas.batches).acquire_owned().await.ok();
         let (inputs, unwanted): (Vec<_>, Vec<_>) =
             inputs.into_iter().partition(|input| reporter.wanted.has(&input.digest));
         unwanted.iter().for_each(|input| reporter.skip(input.digest));
@@ -299,7 +296,7 @@ async fn job(
         }
         // This budget is shared by all sources, and is larger than one batch.
         let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX);
-        let memory = Arc::clone(&hub.rendering).acquire_many_owned(kib.min(limits::RENDER_BATCHES_KIB_MAX)).await.ok();
+        let memory = Arc::clone(&service.memory).acquire_many_owned(kib.min(limits::RENDER_BATCHES_KIB_MAX)).await.ok();
         if let Err(error) = hub_git::fill(&mirror, &mut files, &paths).await {
             let reason = error.to_string();
             for input in inputs {
@@ -309,7 +306,7 @@ async fn job(
             continue;
         }
         let (job, scheduler, fetches) = (Arc::clone(&job), Arc::clone(&quotas.scheduler), Arc::clone(&quotas.fetches));
-        let steps = RenderSteps::of(Arc::clone(&hub), files, reporter.wanted.clone());
+        let steps = RenderSteps::of(Arc::clone(&service), files, reporter.wanted.clone());
         let run = Arc::new(BatchRun {
             job,
             steps,
@@ -323,7 +320,7 @@ async fn job(
             bundles.entry(input.bundle.clone()).or_default().push(input);
         }
         for inputs in bundles.into_values() {
-            tokio::spawn(bundle(Arc::clone(&run), inputs));
+            tokio::spawn(render_bundle(Arc::clone(&run), inputs));
         }
     }
 }
@@ -335,7 +332,7 @@ fn subset(snapshot: &Snapshot, paths: &BTreeSet<String>) -> Snapshot {
 }
 
 /// The sizes of those `paths` that are within the file size limit.
-pub(super) async fn sizes(
+pub(crate) async fn sizes(
     mirror: &std::path::Path,
     snapshot: &Snapshot,
     paths: &BTreeSet<String>,
@@ -357,14 +354,14 @@ fn cached(fleet: &Fleet, bodies: &BodyCache, input: &RenderInput, before: Option
 fn stored_notes(fleet: &Fleet, source: &str, bodies: &BodyCache) -> BTreeMap<Digest, Vec<Defect>> {
     let head = fleet.sources.get(source).and_then(|source| source.head.as_ref());
     let stored = head.and_then(|head| serde_json::from_slice::<Defects>(&bodies.get(&head.defects)?).ok());
-    let mut noted_by_input: BTreeMap<Digest, Vec<Defect>> = BTreeMap::new();
+    let mut notes_by_input: BTreeMap<Digest, Vec<Defect>> = BTreeMap::new();
     for RenderNote { note, rendering } in stored.unwrap_or_default().notes {
-        let notes = noted_by_input.entry(rendering).or_default();
+        let notes = notes_by_input.entry(rendering).or_default();
         // A shared rendering's notes are stored once per bundle.
         let note = Defect { bundle: None, ..note };
         if !notes.contains(&note) {
             notes.push(note);
         }
     }
-    noted_by_input
+    notes_by_input
 }

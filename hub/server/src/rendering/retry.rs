@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use hub_core::desired::RenderInput;
 use hub_core::source::catalog::Defect;
+use proto_model::backoff::exponential;
 use proto_model::{Digest, limits};
 
 /// Pending retries, by input digest.
@@ -74,8 +75,7 @@ impl RetryQueue {
 }
 
 fn backoff(tries: u32) -> Duration {
-    let secs = limits::RENDER_RETRY_SECS_MIN.saturating_mul(1u64.checked_shl(tries).unwrap_or(u64::MAX));
-    Duration::from_secs(secs.min(limits::RENDER_RETRY_SECS_MAX))
+    Duration::from_secs(exponential(limits::RENDER_RETRY_SECS_MIN, tries, limits::RENDER_RETRY_SECS_MAX))
 }
 
 #[cfg(test)]
@@ -100,15 +100,15 @@ mod tests {
         let a = input("a");
         let secs = |secs: u64| start + Duration::from_secs(secs);
         assert_eq!(retries.next(none_running), None);
-        retries.failed(a.clone(), vec![defect("no room")], start);
+        retries.failed(a.clone(), vec![defect("disk full")], start);
         assert!(retries.is_backing_off(&a.digest, start) && retries.due(start, none_running).is_empty());
         let first = limits::RENDER_RETRY_SECS_MIN;
         assert_eq!(retries.next(none_running), Some(secs(first)));
         assert_eq!(retries.due(secs(first), none_running), std::slice::from_ref(&a));
         assert!(!retries.is_backing_off(&a.digest, secs(first)));
-        retries.failed(a.clone(), vec![defect("no time")], secs(first));
+        retries.failed(a.clone(), vec![defect("timeout")], secs(first));
         assert_eq!(retries.next(none_running), Some(secs(first + 2 * first)));
-        assert_eq!(retries.defects(&a.digest), [defect("no time")]);
+        assert_eq!(retries.defects(&a.digest), [defect("timeout")]);
         for _ in 0..100 {
             retries.failed(a.clone(), Vec::new(), start);
         }
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn postpones_retry_that_could_not_start() {
         let (mut retries, start) = (RetryQueue::default(), Instant::now());
-        retries.failed(input("a"), vec![defect("no room")], start);
+        retries.failed(input("a"), vec![defect("disk full")], start);
         let due = retries.next(none_running).unwrap_or(start);
         retries.postpone(due, none_running);
         assert_eq!(retries.next(none_running), Some(due + Duration::from_secs(2 * limits::RENDER_RETRY_SECS_MIN)));

@@ -67,7 +67,7 @@ impl Scheduler {
     }
 
     /// Waits until the bundle has no slow rendering, and then for a slot, in FIFO order.
-    pub(super) async fn start(&self, bundle: &str) -> Slot {
+    pub(super) async fn acquire(&self, bundle: &str) -> Slot {
         let mut slow_bundles = self.slow_bundles.subscribe();
         loop {
             // The channel stays open as long as `self` exists.
@@ -92,7 +92,7 @@ impl Slot {
         let _guard = SlowGuard::new(&slow_bundles, &bundle);
         tokio::select! {
             done = &mut work => done,
-            _place = slow.acquire_owned() => {
+            _permit = slow.acquire_owned() => {
                 drop(regular);
                 work.await
             }
@@ -110,44 +110,48 @@ mod tests {
     use super::*;
 
     /// Starts work that never finishes.
-    async fn blocked(scheduler: &Scheduler, bundle: &str) -> JoinHandle<Result<(), JoinError>> {
-        let slot = scheduler.start(bundle).await;
+    async fn start_hanging(scheduler: &Scheduler, bundle: &str) -> JoinHandle<Result<(), JoinError>> {
+        let slot = scheduler.acquire(bundle).await;
         tokio::spawn(slot.run(tokio::spawn(pending())))
     }
 
     #[tokio::test]
     async fn slots_are_limited_and_released() {
         let scheduler = Scheduler::new(2, 1, Duration::MAX);
-        let first = blocked(&scheduler, "a").await;
-        let second = scheduler.start("a").await;
-        assert!(scheduler.start("b").now_or_never().is_none());
+        let first = start_hanging(&scheduler, "a").await;
+        let second = scheduler.acquire("a").await;
+        assert!(scheduler.acquire("b").now_or_never().is_none());
         assert!(second.run(tokio::spawn(async {})).await.is_ok());
-        let _second = blocked(&scheduler, "b").await;
-        assert!(scheduler.start("b").now_or_never().is_none());
+        let _second = start_hanging(&scheduler, "b").await;
+        assert!(scheduler.acquire("b").now_or_never().is_none());
         first.abort();
-        scheduler.start("b").await;
+        scheduler.acquire("b").await;
     }
 
     #[tokio::test]
     async fn slow_work_frees_its_slot_while_slow_pool_has_capacity() {
         let scheduler = Scheduler::new(2, 1, Duration::ZERO);
-        let all = [blocked(&scheduler, "a").await, blocked(&scheduler, "b").await, blocked(&scheduler, "c").await];
+        let all = [
+            start_hanging(&scheduler, "a").await,
+            start_hanging(&scheduler, "b").await,
+            start_hanging(&scheduler, "c").await,
+        ];
         // One moved to the slow pool, which is now full; the other two keep their slots.
-        assert!(scheduler.start("d").now_or_never().is_none());
+        assert!(scheduler.acquire("d").now_or_never().is_none());
         all.iter().for_each(JoinHandle::abort);
-        scheduler.start("d").await;
+        scheduler.acquire("d").await;
     }
 
     #[tokio::test]
     async fn bundle_with_slow_work_starts_nothing_new() {
         let scheduler = Scheduler::new(2, 4, Duration::ZERO);
-        let first = blocked(&scheduler, "a").await;
+        let first = start_hanging(&scheduler, "a").await;
         let is_slow = |slow_bundles: &BTreeMap<String, usize>| slow_bundles.contains_key("a");
         scheduler.slow_bundles.subscribe().wait_for(is_slow).await.unwrap();
-        assert!(scheduler.start("a").now_or_never().is_none());
-        scheduler.start("b").await;
+        assert!(scheduler.acquire("a").now_or_never().is_none());
+        scheduler.acquire("b").await;
         first.abort();
-        scheduler.start("a").await;
+        scheduler.acquire("a").await;
         assert!(scheduler.slow_bundles.borrow().is_empty());
     }
 }

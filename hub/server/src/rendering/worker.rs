@@ -4,7 +4,7 @@
 //! give up their slot.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures::future::join_all;
 use hub_core::desired::lock::{LOCK_FILE, Origin};
@@ -13,15 +13,17 @@ use hub_core::source::catalog::Defect;
 use hub_core::source::tree::Snapshot;
 use hub_render::{Rendered, Unrendered};
 use hub_store::Kind;
+use parking_lot::Mutex;
 use proto_model::{Digest, Object};
 use tokio::sync::{OnceCell, OwnedSemaphorePermit};
 use tokio::task::spawn_blocking;
 
+use super::RenderService;
 use super::jobs::{Reporter, Wanted};
 use super::scheduler::Scheduler;
-use crate::app::Hub;
 use crate::fetch_limiter::FetchLimiter;
-use crate::storage::body_cache::Bodies;
+use crate::runtime::panicked;
+use crate::storage::body_cache::BodyCache;
 
 pub(super) enum RenderOutcome {
     /// Success, with notes.
@@ -66,33 +68,34 @@ pub(super) struct RenderSteps {
 }
 
 impl RenderSteps {
-    pub(super) fn of(hub: Arc<Hub>, files: Snapshot, wanted: Wanted) -> Self {
-        let (fetcher, checker) = (Arc::clone(&hub), Arc::clone(&hub));
+    pub(super) fn of(service: Arc<RenderService>, files: Snapshot, wanted: Wanted) -> Self {
+        let (fetcher, checker) = (Arc::clone(&service), Arc::clone(&service));
         let render = move |input: &RenderInput| {
-            let is_wanted = || wanted.has(&input.digest) && !*hub.stop.borrow();
+            let is_wanted = || wanted.has(&input.digest) && !*service.stop.borrow();
             if !is_wanted() {
                 return None;
             }
             let run = || {
-                hub.metrics.renderings.inc();
-                hub.renderer.render(input, |path| files.read(path).cloned(), &is_wanted)
+                service.metrics.renderings.inc();
+                service.renderer.render(input, |path| files.read(path).cloned(), &is_wanted)
             };
-            let rendered = match input.instance.as_ref().map(|instance| super::instances::load(instance, &hub.bodies)) {
-                None => run(),
-                Some(Some((template, previous))) => {
-                    hub_render::instantiate(input, &template, &previous, || Ok(run()?.generated))
-                }
-                Some(None) => {
-                    return Some(internal_failure(
-                        input,
-                        "this replica is still fetching the cluster's generated values".into(),
-                    ));
-                }
-            };
+            let rendered =
+                match input.instance.as_ref().map(|instance| super::instances::load(instance, &service.bodies)) {
+                    None => run(),
+                    Some(Some((template, previous))) => {
+                        hub_render::instantiate(input, &template, &previous, || Ok(run()?.generated))
+                    }
+                    Some(None) => {
+                        return Some(internal_failure(
+                            input,
+                            "this replica is still fetching the cluster's generated values".into(),
+                        ));
+                    }
+                };
             let outcome = match rendered {
                 Ok(mut rendered) => {
                     let notes = std::mem::take(&mut rendered.notes);
-                    let stored = store(rendered, &hub.bodies);
+                    let stored = store(rendered, &service.bodies);
                     stored.map_or_else(
                         |reason| internal_failure(input, reason),
                         |rendering| RenderOutcome::Rendered(rendering, notes),
@@ -124,7 +127,7 @@ pub(super) struct BatchRun {
 }
 
 /// Renders a bundle's first input, and then the others concurrently.
-pub(super) async fn bundle(batch: Arc<BatchRun>, inputs: Vec<RenderInput>) {
+pub(super) async fn render_bundle(batch: Arc<BatchRun>, inputs: Vec<RenderInput>) {
     let mut inputs = inputs.into_iter();
     if let Some(first) = inputs.next() {
         render_one(&batch, first).await;
@@ -133,24 +136,24 @@ pub(super) async fn bundle(batch: Arc<BatchRun>, inputs: Vec<RenderInput>) {
 }
 
 async fn render_one(batch: &Arc<BatchRun>, input: RenderInput) {
-    match batch.fetched(&input).await {
+    match batch.fetch_charts(&input).await {
         None => return batch.reporter.skip(input.digest),
         Some(Err(message)) => return batch.report(input, RenderOutcome::Transient(vec![at_file(LOCK_FILE, message)])),
         Some(Ok(())) => {}
     }
-    let slot = batch.scheduler.start(&input.bundle).await;
+    let slot = batch.scheduler.acquire(&input.bundle).await;
     if !batch.is_wanted(&input) {
         return batch.reporter.skip(input.digest);
     }
-    if lock(&batch.job.blocked).contains(&input.bundle) {
+    if batch.job.blocked.lock().contains(&input.bundle) {
         return batch.report(input, RenderOutcome::Transient(Vec::new()));
     }
-    let (steps, rendered) = (Arc::clone(batch), input.clone());
-    match slot.run(spawn_blocking(move || (steps.steps.render)(&rendered))).await {
+    let (run, owned) = (Arc::clone(batch), input.clone());
+    match slot.run(spawn_blocking(move || (run.steps.render)(&owned))).await {
         Ok(Some(outcome)) => batch.report(input, outcome),
         Ok(None) => batch.reporter.skip(input.digest),
         Err(_) => {
-            let outcome = internal_failure(&input, crate::sources::panicked("rendering"));
+            let outcome = internal_failure(&input, panicked("rendering"));
             batch.report(input, outcome);
         }
     }
@@ -172,24 +175,24 @@ impl BatchRun {
 
     fn report(&self, input: RenderInput, outcome: RenderOutcome) {
         if matches!(outcome, RenderOutcome::Transient(_)) {
-            lock(&self.job.blocked).insert(input.bundle.clone());
+            self.job.blocked.lock().insert(input.bundle.clone());
         }
         self.reporter.report(input, outcome);
     }
 
     /// Downloads an input's charts if needed; `None` if it was cancelled. Other inputs that need the same charts wait
     /// without taking a render slot.
-    async fn fetched(self: &Arc<Self>, input: &RenderInput) -> Option<Fetched> {
+    async fn fetch_charts(self: &Arc<Self>, input: &RenderInput) -> Option<Fetched> {
         let archives = input.archives();
         let Some((origin, ..)) = archives.first() else { return Some(Ok(())) };
-        let (run, render_one) = (Arc::clone(self), input.clone());
+        let (run, owned) = (Arc::clone(self), input.clone());
         // If the check panics, download.
-        if spawn_blocking(move || (run.steps.is_cached)(&render_one)).await.unwrap_or(false) {
+        if spawn_blocking(move || (run.steps.is_cached)(&owned)).await.unwrap_or(false) {
             return Some(Ok(()));
         }
         let chart =
             archives.iter().map(|&(origin, name, digest)| (origin.clone(), name.map(str::to_owned), digest)).collect();
-        let slot = Arc::clone(lock(&self.job.charts).entry(chart).or_default());
+        let download = Arc::clone(self.job.charts.lock().entry(chart).or_default());
         let fetch = || async {
             let _permit = self.fetches.acquire(&origin.host()).await;
             if !self.is_wanted(input) {
@@ -197,14 +200,10 @@ impl BatchRun {
             }
             let (batch, input) = (Arc::clone(self), input.clone());
             let fetching = spawn_blocking(move || (batch.steps.fetch)(&input));
-            Ok(fetching.await.unwrap_or_else(|_| Err(crate::sources::panicked("fetching a chart"))))
+            Ok(fetching.await.unwrap_or_else(|_| Err(panicked("fetching a chart"))))
         };
-        slot.get_or_try_init(fetch).await.ok().cloned()
+        download.get_or_try_init(fetch).await.ok().cloned()
     }
-}
-
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn store(rendered: Rendered, bodies: &BodyCache) -> Result<Rendering, String> {
@@ -261,7 +260,7 @@ mod tests {
         let batch = Arc::new(batch);
         let mut bundles: BTreeMap<String, Vec<RenderInput>> = BTreeMap::new();
         inputs.iter().for_each(|input| bundles.entry(input.bundle.clone()).or_default().push(input.clone()));
-        join_all(bundles.into_values().map(|inputs| bundle(Arc::clone(&batch), inputs))).await;
+        join_all(bundles.into_values().map(|inputs| render_bundle(Arc::clone(&batch), inputs))).await;
         drop(batch);
         let mut outcomes = BTreeMap::new();
         while let Some(JobEvent::Finished(finished)) = jobs.next_now() {
@@ -292,8 +291,7 @@ mod tests {
                 }
             })
         };
-        let inputs =
-            ["slow", "bad", "good"].iter().flat_map(|name| (0..3).map(|at_file| input(name, at_file, None))).collect();
+        let inputs = ["slow", "bad", "good"].iter().flat_map(|name| (0..3).map(|n| input(name, n, None))).collect();
         let expected = ["transient", "not started", "not started", "defective", "defective", "defective"];
         assert_eq!(render_all(inputs, |_| Ok(()), render).await, [&expected[..], &["rendered"; 3]].concat());
         assert_eq!(started.load(Ordering::Relaxed), 7);
@@ -310,7 +308,7 @@ mod tests {
             };
             render_all(inputs, fetch, |_| None)
         };
-        let same = (0..20).map(|at_file| input(&format!("b{at_file}"), 0, Some("web"))).collect();
+        let same = (0..20).map(|n| input(&format!("b{n}"), 0, Some("web"))).collect();
         assert_eq!(of(same).await, ["transient"; 20]);
         assert_eq!(fetch_count.load(Ordering::Relaxed), 1);
         of(vec![input("b", 0, Some("web")), input("b", 1, Some("db")), input("c", 0, Some("db"))]).await;

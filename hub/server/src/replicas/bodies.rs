@@ -21,9 +21,11 @@ use tracing::{debug, info, warn};
 
 use super::connections::Traffic;
 use super::{Replicas, with_timeout};
-use crate::app::{Hub, stopping};
-use crate::storage::body_cache::Bodies;
+use crate::metrics::Metrics;
+use crate::runtime::{StopSignal, stopping};
+use crate::storage::body_cache::BodyCache;
 use crate::storage::gc;
+use crate::storage::state_machine::LogReader;
 
 /// Delay before resending bodies to a replica.
 const RETRY_DELAY: Duration = Duration::from_millis(limits::REPLICA_RETRY_MILLIS);
@@ -31,12 +33,12 @@ const RETRY_DELAY: Duration = Duration::from_millis(limits::REPLICA_RETRY_MILLIS
 impl Replicas {
     /// Sends newly stored bodies to the other replicas, and returns once a majority of voters has them durably. The
     /// rest receive them in the background or fetch them later. Dropping the future cancels the transfer.
-    pub async fn replicate_new(&self, bodies: &Arc<BodyCache>) {
+    pub(crate) async fn replicate_new(&self, bodies: &Arc<BodyCache>) {
         self.replicate(bodies, bodies.take_unreplicated()).await;
     }
 
     /// Like [`Self::replicate_new`], for the given bodies.
-    pub async fn replicate(&self, bodies: &Arc<BodyCache>, digests: Vec<Digest>) {
+    pub(crate) async fn replicate(&self, bodies: &Arc<BodyCache>, digests: Vec<Digest>) {
         let shared: Arc<[Digest]> = digests.into();
         let others = self.others();
         if shared.is_empty() || others.is_empty() {
@@ -113,69 +115,86 @@ impl Replicas {
     }
 }
 
-/// Fetches missing bodies until the hub stops, and calls `on_fetched` when some have arrived.
-pub async fn run(hub: Arc<Hub>) {
-    let mut stop = hub.stop.clone();
-    // After this long, the sender has stopped retrying a replica that was unreachable.
-    let mut interval = tokio::time::interval(Duration::from_secs(limits::STRAGGLER_SECS_MAX));
-    let (mut checked, mut sources) = (Instant::now(), OrdMap::new());
-    loop {
-        tokio::select! {
-            () = stopping(&mut stop) => return,
-            () = hub.bodies.missing_added() => {}
-            _ = interval.tick() => {
-                let now = hub.state().fleet().sources.clone();
-                if !now.ptr_eq(&sources) || checked.elapsed() >= Duration::from_secs(limits::COLLECT_SECS) {
-                    (checked, sources) = (Instant::now(), now);
-                    check_missing(&hub).await;
-                }
-            }
-        }
-        let wanted = hub.bodies.take_missing();
-        if wanted.is_empty() || hub.replicas.others().is_empty() {
-            continue;
-        }
-        let count = wanted.len();
-        let remaining = hub.replicas.fetch_anywhere(&hub.bodies, wanted).await;
-        if remaining.len() < count {
-            info!(bodies = count - remaining.len(), "fetched bodies from other replicas");
-            hub.metrics.bodies_missing.set(i64::try_from(remaining.len()).unwrap_or(i64::MAX));
-            hub.status.nudge_all();
-        }
-        if !remaining.is_empty() {
-            debug!(bodies = remaining.len(), "no reachable replica has the requested bodies");
-            tokio::time::sleep(Duration::from_secs(limits::BODIES_WANTED_SECS)).await;
-            // Retry only bodies that the log references: a spoke may ask for ones that were collected long ago.
-            check_missing(&hub).await;
-        }
-    }
+/// Keeps this replica's body store complete.
+#[derive(Clone)]
+pub(crate) struct BodySync {
+    bodies: Arc<BodyCache>,
+    replicas: Replicas,
+    metrics: Arc<Metrics>,
+    stop: StopSignal,
+    log: LogReader,
 }
 
-/// Queues the referenced bodies that are missing here for fetching, and returns their number.
-pub(super) async fn check_missing(hub: &Arc<Hub>) -> usize {
-    let (hub, metrics) = (Arc::clone(hub), Arc::clone(&hub.metrics));
-    let checked = spawn_blocking(move || {
-        let missing = gc::missing(hub.state().fleet(), hub.bodies.store());
-        missing.map(|missing| {
-            missing.iter().for_each(|digest| hub.bodies.mark_missing(*digest));
-            missing.len()
-        })
-    });
-    match checked.await {
-        Ok(Ok(missing)) => {
-            metrics.bodies_missing.set(i64::try_from(missing).unwrap_or(i64::MAX));
-            missing
+impl BodySync {
+    pub(crate) fn new(bodies: Arc<BodyCache>, replicas: Replicas, metrics: Arc<Metrics>, stop: StopSignal) -> Self {
+        let log = replicas.log();
+        Self { bodies, replicas, metrics, stop, log }
+    }
+
+    /// Fetches missing bodies until the hub stops, and calls `on_fetched` when some have arrived.
+    pub(crate) async fn run(self, on_fetched: impl Fn()) {
+        let mut stop = self.stop.clone();
+        // After this long, the sender has stopped retrying a replica that was unreachable.
+        let mut interval = tokio::time::interval(Duration::from_secs(limits::STRAGGLER_SECS_MAX));
+        let (mut checked, mut sources) = (Instant::now(), OrdMap::new());
+        loop {
+            tokio::select! {
+                () = stopping(&mut stop) => return,
+                () = self.bodies.missing_added() => {}
+                _ = interval.tick() => {
+                    let now = self.log.state().fleet().sources.clone();
+                    if !now.ptr_eq(&sources) || checked.elapsed() >= Duration::from_secs(limits::COLLECT_SECS) {
+                        (checked, sources) = (Instant::now(), now);
+                        self.check_missing().await;
+                    }
+                }
+            }
+            let wanted = self.bodies.take_missing();
+            if wanted.is_empty() || self.replicas.others().is_empty() {
+                continue;
+            }
+            let count = wanted.len();
+            let remaining = self.replicas.fetch_anywhere(&self.bodies, wanted).await;
+            if remaining.len() < count {
+                info!(bodies = count - remaining.len(), "fetched bodies from other replicas");
+                self.metrics.bodies_missing.set(i64::try_from(remaining.len()).unwrap_or(i64::MAX));
+                on_fetched();
+            }
+            if !remaining.is_empty() {
+                debug!(bodies = remaining.len(), "no reachable replica has the requested bodies");
+                tokio::time::sleep(Duration::from_secs(limits::BODIES_WANTED_SECS)).await;
+                // Retry only bodies that the log references: a spoke may ask for ones that were collected long ago.
+                self.check_missing().await;
+            }
         }
-        Ok(Err(error)) => {
-            warn!(%error, "cannot check for missing bodies");
-            usize::MAX
+    }
+
+    /// Queues the referenced bodies that are missing here for fetching, and returns their number.
+    pub(crate) async fn check_missing(&self) -> usize {
+        let (log, bodies) = (self.log.clone(), Arc::clone(&self.bodies));
+        let checked = spawn_blocking(move || {
+            let missing = gc::missing(log.state().fleet(), bodies.store());
+            missing.map(|missing| {
+                missing.iter().for_each(|digest| bodies.mark_missing(*digest));
+                missing.len()
+            })
+        });
+        match checked.await {
+            Ok(Ok(missing)) => {
+                self.metrics.bodies_missing.set(i64::try_from(missing).unwrap_or(i64::MAX));
+                missing
+            }
+            Ok(Err(error)) => {
+                warn!(%error, "cannot check for missing bodies");
+                usize::MAX
+            }
+            Err(_) => usize::MAX,
         }
-        Err(_) => usize::MAX,
     }
 }
 
 /// Streams bodies from the store, skipping any that no longer exist.
-pub(super) fn read(bodies: Arc<BodyCache>, digests: Vec<Digest>) -> mpsc::Receiver<Body> {
+pub(crate) fn read(bodies: Arc<BodyCache>, digests: Vec<Digest>) -> mpsc::Receiver<Body> {
     let (out, packed) = mpsc::channel(1);
     spawn_blocking(move || {
         for digest in digests {
@@ -193,7 +212,7 @@ pub(super) fn read(bodies: Arc<BodyCache>, digests: Vec<Digest>) -> mpsc::Receiv
 }
 
 /// Durably stores the bodies that another replica sends, and returns their digests.
-pub(super) async fn store(
+pub(crate) async fn store(
     bodies: Arc<BodyCache>,
     mut stream: impl tokio_stream::Stream<Item = Result<Body, Status>> + Unpin,
 ) -> Result<BTreeSet<Digest>, Status> {
@@ -240,11 +259,11 @@ fn digest(bytes: &[u8]) -> Result<Digest, Status> {
     digest.map_err(|_| Status::invalid_argument("a digest from another replica is not 32 bytes long"))
 }
 
-pub(super) fn encode_digests(digests: &[Digest]) -> Digests {
+pub(crate) fn encode_digests(digests: &[Digest]) -> Digests {
     Digests { digests: digests.iter().map(|digest| digest.0.to_vec().into()).collect() }
 }
 
-pub(super) fn decode_digests(digests: &Digests) -> Result<Vec<Digest>, Status> {
+pub(crate) fn decode_digests(digests: &Digests) -> Result<Vec<Digest>, Status> {
     if digests.digests.len() > limits::REPLICA_DIGESTS_MAX {
         return Err(Status::invalid_argument(format!("more than {} digests", limits::REPLICA_DIGESTS_MAX)));
     }
@@ -252,7 +271,7 @@ pub(super) fn decode_digests(digests: &Digests) -> Result<Vec<Digest>, Status> {
 }
 
 /// Displays a replica id in hexadecimal.
-pub(super) struct ReplicaId(pub(super) u64);
+pub(crate) struct ReplicaId(pub(crate) u64);
 
 impl std::fmt::Display for ReplicaId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

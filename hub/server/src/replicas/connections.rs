@@ -2,10 +2,11 @@
 //! Raft.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
 use hub_raft::{Lane, Network, Unanswered};
+use parking_lot::Mutex;
 use proto_model::limits;
 use proto_wire::SERVER_NAME;
 use proto_wire::peer::LogMessage;
@@ -16,11 +17,11 @@ use tonic::{Code, Status};
 use crate::identity::{Authority, Name};
 
 /// The response to every request from a removed replica. Replicas compare this text, so it must not change.
-pub(super) const REMOVED: &str = "this replica was removed from the hub";
+pub(crate) const REMOVED: &str = "this replica was removed from the hub";
 
 /// The connection pool. Clones share it.
 #[derive(Clone)]
-pub struct PeerConnections(Arc<Inner>);
+pub(crate) struct PeerConnections(Arc<Inner>);
 
 struct Inner {
     authority: Arc<Authority>,
@@ -44,13 +45,12 @@ struct Pooled {
 }
 
 impl PeerConnections {
-    #[must_use]
-    pub fn new(authority: Arc<Authority>) -> Self {
+    pub(crate) fn new(authority: Arc<Authority>) -> Self {
         Self(Arc::new(Inner { authority, own_id: OnceLock::new(), pool: Mutex::default() }))
     }
 
     /// Sets this replica's id, which is needed before any call.
-    pub fn identify(&self, own_id: u64) {
+    pub(crate) fn identify(&self, own_id: u64) {
         // Called once, right after the log is opened.
         let _ = self.0.own_id.set(own_id);
     }
@@ -61,7 +61,7 @@ impl PeerConnections {
         if address.is_empty() {
             return Err(Status::unavailable(format!("replica {to:016x} has not announced its address")));
         }
-        let mut pool = self.0.pool.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pool = self.0.pool.lock();
         let max_age = Duration::from_secs(limits::REPLICA_CONNECTION_SECS_MAX);
         let is_reusable = |pooled: &&Pooled| pooled.address == address && pooled.since.elapsed() < max_age;
         let channel = match pool.get(&(to, traffic)).filter(is_reusable) {

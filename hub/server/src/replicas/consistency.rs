@@ -1,24 +1,21 @@
 //! Detects state divergence: replicas periodically compare digests of Fleet at the same revision.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use proto_model::{Digest, limits};
 use proto_wire::peer;
 use tokio::task::spawn_blocking;
 use tracing::error;
 
-use crate::app::{Hub, stopping};
+use super::Replicas;
+use crate::metrics::Metrics;
+use crate::runtime::{StopSignal, stopping};
+use crate::status::{StateDigest, StatusStore};
 
 const OUTVOTED: &str = "this replica's state differs from the majority's after applying the same log entries. Its disk or memory is \
      faulty, or this is a bug in drover-hub; remove the replica and join a new one";
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct StateDigest {
-    revision: u64,
-    version: String,
-    digest: Digest,
-}
 
 /// This replica's latest state digests, oldest first.
 #[derive(Debug, Default)]
@@ -26,16 +23,16 @@ pub(super) struct DigestHistory(Mutex<VecDeque<StateDigest>>);
 
 impl DigestHistory {
     pub(super) fn newest(&self) -> Option<StateDigest> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).back().cloned()
+        self.0.lock().back().cloned()
     }
 
     fn all(&self) -> Vec<StateDigest> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+        self.0.lock().iter().cloned().collect()
     }
 
-    fn add(&self, state_digest: StateDigest) {
-        let mut digests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        digests.push_back(state_digest);
+    fn add(&self, entry: StateDigest) {
+        let mut digests = self.0.lock();
+        digests.push_back(entry);
         while digests.len() > limits::AGREE_MARKS {
             digests.pop_front();
         }
@@ -43,19 +40,15 @@ impl DigestHistory {
 }
 
 impl From<StateDigest> for peer::Mark {
-    fn from(state_digest: StateDigest) -> Self {
-        Self {
-            revision: state_digest.revision,
-            digest: state_digest.digest.0.to_vec().into(),
-            version: state_digest.version,
-        }
+    fn from(entry: StateDigest) -> Self {
+        Self { revision: entry.revision, digest: entry.digest.0.to_vec().into(), version: entry.version }
     }
 }
 
 impl StateDigest {
-    pub(super) fn of(state_digest: &peer::Mark) -> Option<Self> {
-        let digest = Digest(state_digest.digest.as_ref().try_into().ok()?);
-        Some(Self { revision: state_digest.revision, version: state_digest.version.clone(), digest })
+    pub(super) fn of(entry: &peer::Mark) -> Option<Self> {
+        let digest = Digest(entry.digest.as_ref().try_into().ok()?);
+        Some(Self { revision: entry.revision, version: entry.version.clone(), digest })
     }
 }
 
@@ -71,10 +64,8 @@ enum Verdict {
 /// Compares this replica's digests with the latest one from each other replica. `replicas` is the size of the hub.
 fn compare(own: &[StateDigest], others: &[StateDigest], replicas: usize) -> Verdict {
     let is_other = |other: &&StateDigest| {
-        let same = own
-            .iter()
-            .find(|state_digest| (state_digest.revision, &state_digest.version) == (other.revision, &other.version));
-        same.is_some_and(|state_digest| state_digest.digest != other.digest)
+        let same = own.iter().find(|entry| (entry.revision, &entry.version) == (other.revision, &other.version));
+        same.is_some_and(|entry| entry.digest != other.digest)
     };
     let differing: Vec<&StateDigest> = others.iter().filter(is_other).collect();
     let count_equal = |one: &&StateDigest| differing.iter().filter(|other| *other == one).count();
@@ -87,24 +78,25 @@ fn compare(own: &[StateDigest], others: &[StateDigest], replicas: usize) -> Verd
 
 /// Compares digests until the hub stops. Stops this replica if a majority contradicts it, because it would serve a
 /// state that was never agreed.
-pub async fn agree(hub: Arc<Hub>) {
-    let (mut changes, mut applied, mut stop) = (hub.status.changes(), hub.applied.clone(), hub.stop.clone());
+pub(crate) async fn run(replicas: Replicas, status: Arc<StatusStore>, metrics: Arc<Metrics>, mut stop: StopSignal) {
+    let log = replicas.log();
+    let (mut changes, mut applied) = (status.changes(), log.subscribe());
     let mut before = Verdict::Same;
     loop {
         applied.mark_unchanged();
         changes.mark_unchanged();
-        let digests = &hub.replicas.digests;
-        let is_new = |revision| digests.newest().is_none_or(|state_digest| state_digest.revision != revision);
-        if let Some(fleet) = hub.state().checkpoint().filter(|fleet| is_new(fleet.revision)) {
+        let digests = &replicas.digests;
+        let is_new = |revision| digests.newest().is_none_or(|entry| entry.revision != revision);
+        if let Some(fleet) = log.state().checkpoint().filter(|fleet| is_new(fleet.revision)) {
             let revision = fleet.revision;
             // Encoding the whole state is slow for a large fleet.
             if let Ok(digest) = spawn_blocking(move || Digest::of(&fleet.encode())).await {
                 digests.add(StateDigest { revision, version: env!("CARGO_PKG_VERSION").to_owned(), digest });
-                hub.status.notify();
+                status.notify();
             }
         }
-        let verdict = compare(&digests.all(), &hub.status.remote().digests(), hub.replicas.members().len());
-        hub.metrics.diverged.set(i64::from(verdict != Verdict::Same));
+        let verdict = compare(&digests.all(), &status.remote().digests(), replicas.members().len());
+        metrics.diverged.set(i64::from(verdict != Verdict::Same));
         if verdict != before && verdict != Verdict::Same {
             error!(
                 "state divergence: this replica and another one computed different states from the same log; \
@@ -112,7 +104,7 @@ pub async fn agree(hub: Arc<Hub>) {
             );
         }
         if verdict == Verdict::Outvoted {
-            return hub.raft.end(OUTVOTED);
+            return replicas.raft.end(OUTVOTED);
         }
         before = verdict;
         tokio::select! {
@@ -127,40 +119,40 @@ pub async fn agree(hub: Arc<Hub>) {
 mod tests {
     use super::*;
 
-    fn state_digest(revision: u64, state: &str) -> StateDigest {
+    fn digest_at(revision: u64, state: &str) -> StateDigest {
         StateDigest { revision, version: "1".into(), digest: Digest::of(state.as_bytes()) }
     }
 
     #[test]
     fn minority_replica_is_outvoted() {
-        let own = [state_digest(1000, "a"), state_digest(2000, "b")];
+        let own = [digest_at(1000, "a"), digest_at(2000, "b")];
         let verdict = |others: &[StateDigest], replicas| compare(&own, others, replicas);
         assert_eq!(verdict(&[], 3), Verdict::Same);
-        assert_eq!(verdict(&[state_digest(1000, "a"), state_digest(2000, "b")], 3), Verdict::Same);
+        assert_eq!(verdict(&[digest_at(1000, "a"), digest_at(2000, "b")], 3), Verdict::Same);
         assert_eq!(
-            verdict(&[state_digest(3000, "c"), state_digest(3000, "c")], 3),
+            verdict(&[digest_at(3000, "c"), digest_at(3000, "c")], 3),
             Verdict::Same,
             "this replica is only behind"
         );
         assert_eq!(
-            verdict(&[state_digest(2000, "x"), state_digest(2000, "b")], 3),
+            verdict(&[digest_at(2000, "x"), digest_at(2000, "b")], 3),
             Verdict::Differs,
             "the other replica is in the minority"
         );
-        assert_eq!(verdict(&[state_digest(2000, "x"), state_digest(2000, "x")], 3), Verdict::Outvoted);
-        assert_eq!(verdict(&[state_digest(2000, "x"), state_digest(2000, "y")], 3), Verdict::Differs, "no majority");
-        assert_eq!(verdict(&[state_digest(2000, "x")], 2), Verdict::Differs);
-        assert_eq!(verdict(&[state_digest(2000, "x"), state_digest(2000, "x")], 5), Verdict::Differs, "two of five");
-        let later = StateDigest { version: "2".into(), ..state_digest(2000, "x") };
+        assert_eq!(verdict(&[digest_at(2000, "x"), digest_at(2000, "x")], 3), Verdict::Outvoted);
+        assert_eq!(verdict(&[digest_at(2000, "x"), digest_at(2000, "y")], 3), Verdict::Differs, "no majority");
+        assert_eq!(verdict(&[digest_at(2000, "x")], 2), Verdict::Differs);
+        assert_eq!(verdict(&[digest_at(2000, "x"), digest_at(2000, "x")], 5), Verdict::Differs, "two of five");
+        let later = StateDigest { version: "2".into(), ..digest_at(2000, "x") };
         assert_eq!(verdict(&[later.clone(), later], 3), Verdict::Same, "in the middle of an upgrade");
     }
 
     #[test]
     fn keeps_only_the_latest_digests() {
         let digests = DigestHistory::default();
-        (1..=20).for_each(|revision| digests.add(state_digest(revision, "a")));
-        assert_eq!((digests.all().len(), digests.newest()), (limits::AGREE_MARKS, Some(state_digest(20, "a"))));
-        assert_eq!(StateDigest::of(&state_digest(20, "a").into()), Some(state_digest(20, "a")));
+        (1..=20).for_each(|revision| digests.add(digest_at(revision, "a")));
+        assert_eq!((digests.all().len(), digests.newest()), (limits::AGREE_MARKS, Some(digest_at(20, "a"))));
+        assert_eq!(StateDigest::of(&digest_at(20, "a").into()), Some(digest_at(20, "a")));
         assert_eq!(StateDigest::of(&peer::Mark::default()), None);
     }
 }

@@ -1,27 +1,18 @@
 //! Joins a new replica to a hub, by exchanging a replica token for the hub's keys.
 
-use std::sync::Arc;
-use std::time::Instant;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use hub_core::state::Fleet;
-use hub_core::state::command::Command;
 use hub_store::SealingKey;
+use proto_model::limits;
 use proto_model::token::is_address;
-use proto_model::{Digest, limits};
 use proto_wire::SERVER_NAME;
 use proto_wire::peer::admission_client::AdmissionClient;
-use proto_wire::peer::{JoinRequest, JoinResponse, admission_server};
+use proto_wire::peer::{JoinRequest, JoinResponse};
 use serde::{Deserialize, Serialize};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
-use tonic::{Request, Response, Status};
-use tracing::info;
+use tonic::{Response, Status};
 
-use super::bodies::ReplicaId;
-use crate::app::Hub;
 use crate::identity::{self, Error, Keys};
-use crate::leader::Refused;
 use crate::storage::data_dir::Dir;
 
 const PREFIX: &str = "drvr1.";
@@ -52,53 +43,6 @@ impl ReplicaToken {
         let token: Option<Self> = json.and_then(|json| serde_json::from_slice(&json).ok());
         let is_valid = |token: &Self| !token.addresses.is_empty() && token.addresses.iter().all(|one| is_address(one));
         token.filter(is_valid).ok_or(Error::BadToken)
-    }
-}
-
-#[derive(Clone)]
-pub struct Admission {
-    hub: Arc<Hub>,
-}
-
-impl Admission {
-    #[must_use]
-    pub fn new(hub: Arc<Hub>) -> Self {
-        Self { hub }
-    }
-}
-
-#[tonic::async_trait]
-impl admission_server::Admission for Admission {
-    async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
-        if !self.hub.enrolments.take(Instant::now()) {
-            return Err(Status::resource_exhausted("many join at once; try again in a moment"));
-        }
-        let JoinRequest { token_id, secret, replica, address } = request.into_inner();
-        let secret = Digest::of(secret.as_bytes());
-        let is_known = |fleet: &Fleet| fleet.replica_tokens.get(&token_id).is_some_and(|known| known.secret == secret);
-        // An unknown token and a wrong secret get the same error, so that token ids cannot be probed.
-        if !self.hub.confirms(is_known).await? {
-            return Err(Status::permission_denied(
-                "the replica token is unknown or expired; create a new one with `drover hub add`",
-            ));
-        }
-        if !is_address(&address) || replica == 0 {
-            return Err(Status::invalid_argument("a joining replica needs a non-zero id and a HOST:PORT address"));
-        }
-        let command = Command::JoinReplica { token: token_id, replica };
-        self.hub.leader.command(command).await.map_err(|refused| match refused {
-            CommandError::Rejected(reason) => Status::failed_precondition(reason),
-            other => Status::unavailable(other.to_string()),
-        })?;
-        self.hub.replicas.change(replica, Some(&address)).await?;
-        info!(replica = %ReplicaId(replica), address, "a replica joined the hub");
-        let identity = &self.hub.identity;
-        Ok(Response::new(JoinResponse {
-            hub_id: identity.hub.hub_id.clone(),
-            roots: identity.authority.roots_pem().as_bytes().to_vec().into(),
-            authority_key: identity.keys.authority.to_vec().into(),
-            mac_key: identity.keys.mac.to_vec().into(),
-        }))
     }
 }
 

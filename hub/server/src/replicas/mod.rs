@@ -2,10 +2,11 @@
 //!
 //! The log itself is replicated by `hub_raft`, over the same connection pool.
 
-mod bodies;
+pub(crate) mod bodies;
 mod connections;
-mod consistency;
+pub(crate) mod consistency;
 mod join;
+pub(crate) mod report_codec;
 mod status_sync;
 
 use std::sync::Arc;
@@ -22,22 +23,19 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::storage::state_machine::Raft;
+use crate::storage::state_machine::{LogReader, Raft};
+
 use connections::Traffic;
 use consistency::DigestHistory;
 
-pub use crate::api::peer::{Service, only_replicas};
-pub use crate::leader::membership::tend;
-pub use crate::leader::relay::Relay;
-pub use bodies::fill;
-pub use connections::PeerConnections;
-pub use consistency::{StateDigest, agree};
-pub use join::{Admission, ReplicaToken, join};
-pub use status_sync::listen;
+pub(crate) use bodies::{BodySync, ReplicaId};
+pub(crate) use connections::{PeerConnections, REMOVED};
+pub use join::{ReplicaToken, join};
+pub(crate) use status_sync::StatusSync;
 
 /// This replica's view of the replica set. Clones share their state.
 #[derive(Clone)]
-pub struct Replicas {
+pub(crate) struct Replicas {
     raft: Raft,
     peers: PeerConnections,
     /// This replica's advertised addresses.
@@ -48,55 +46,66 @@ pub struct Replicas {
 }
 
 impl Replicas {
-    #[must_use]
-    pub fn new(raft: Raft, peers: PeerConnections, addresses: Vec<String>) -> Self {
+    pub(crate) fn new(raft: Raft, peers: PeerConnections, addresses: Vec<String>) -> Self {
         peers.identify(raft.id());
         Self { raft, peers, addresses, digests: Arc::default(), forwarding_ok: Arc::new(watch::channel(true).0) }
     }
 
     /// This replica's addresses as stored in the membership list.
-    fn own_address(&self) -> String {
+    pub(crate) fn own_address(&self) -> String {
         self.addresses.join(",")
     }
 
-    #[must_use]
-    pub fn own_id(&self) -> u64 {
+    pub(crate) fn own_id(&self) -> u64 {
         self.raft.id()
     }
 
-    #[must_use]
-    pub fn members(&self) -> Vec<Member> {
+    pub(crate) fn log(&self) -> LogReader {
+        LogReader::new(&self.raft)
+    }
+
+    pub(crate) fn was_removed(&self, id: u64) -> bool {
+        self.raft.was_removed(id)
+    }
+
+    /// Handles a Raft message from replica `from`. `None` if it is invalid.
+    pub(crate) async fn handle_raft_message(&self, from: u64, message: &[u8]) -> Option<Vec<u8>> {
+        self.raft.answer(from, message).await
+    }
+
+    /// Records whether the leader accepted the reports last forwarded to it.
+    pub(crate) fn set_forwarding_ok(&self, is_ok: bool) {
+        self.forwarding_ok.send_if_modified(|before| std::mem::replace(before, is_ok) != is_ok);
+    }
+
+    pub(crate) fn members(&self) -> Vec<Member> {
         self.raft.members()
     }
 
-    #[must_use]
-    pub fn others(&self) -> Vec<Member> {
+    pub(crate) fn others(&self) -> Vec<Member> {
         let own_id = self.own_id();
         self.members().into_iter().filter(|member| member.id != own_id).collect()
     }
 
-    #[must_use]
-    pub fn leader(&self) -> watch::Receiver<Leader> {
+    pub(crate) fn leader(&self) -> watch::Receiver<Leader> {
         self.raft.leader()
     }
 
     /// Resolves once this replica has, for a while, had no leader or been unable to forward reports. Spokes and
     /// watchers should then move to another replica.
-    pub async fn isolated(self) {
+    pub(crate) async fn isolated(self) {
         tokio::select! {
             () = persists(self.leader(), |leader| *leader == Leader::Unknown) => {}
-            () = persists(self.forwarding_ok.subscribe(), |forwarding_ok| !forwarding_ok) => {}
+            () = persists(self.forwarding_ok.subscribe(), |is_ok| !is_ok) => {}
         }
     }
 
-    #[must_use]
-    pub fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         matches!(*self.raft.leader().borrow(), Leader::This { .. })
     }
 
     /// The advertised addresses of all replicas, this one's first.
-    #[must_use]
-    pub fn addresses(&self) -> Vec<String> {
+    pub(crate) fn addresses(&self) -> Vec<String> {
         let others = self.other_addresses();
         let mut bytes = 0;
         let fits = |address: &String| {
@@ -107,15 +116,14 @@ impl Replicas {
         all.take(limits::HUB_ADDRESSES_MAX).take_while(fits).collect()
     }
 
-    #[must_use]
-    pub fn other_addresses(&self) -> Vec<String> {
+    pub(crate) fn other_addresses(&self) -> Vec<String> {
         let others = self.others();
         let addresses = others.iter().flat_map(|member| member.address.split(','));
         addresses.filter(|address| !address.is_empty()).map(str::to_owned).collect()
     }
 
     /// Asks the leader to add a replica or update its address, or to remove it if `address` is `None`.
-    pub async fn change(&self, id: u64, address: Option<&str>) -> Result<(), Status> {
+    pub(crate) async fn change_membership(&self, id: u64, address: Option<&str>) -> Result<(), Status> {
         let leader = *self.raft.leader().borrow();
         match leader {
             Leader::This { .. } => self.change_here(id, address).await,
@@ -160,7 +168,7 @@ impl Replicas {
 
     /// The index that this replica must apply to be as current as the leader: 0 on the leader, `None` if no leader
     /// responds.
-    pub async fn leader_index(&self) -> Option<u64> {
+    pub(crate) async fn leader_index(&self) -> Option<u64> {
         let mut leader = self.raft.leader();
         let query = async {
             // A replica that has just started does not know the leader yet.
@@ -178,7 +186,7 @@ impl Replicas {
     }
 
     /// Forwards a webhook to the leader.
-    pub async fn forward_webhook(&self, request: HookRequest) -> Result<HookResponse, Status> {
+    pub(crate) async fn forward_webhook(&self, request: HookRequest) -> Result<HookResponse, Status> {
         let leader = *self.raft.leader().borrow();
         let Leader::Other(id) = leader else { return Err(no_leader()) };
         // The payload may be large.
@@ -186,7 +194,7 @@ impl Replicas {
     }
 
     /// Forwards a diff request to the replica that the spoke is connected to.
-    pub async fn forward_diff(&self, id: u64, request: &DiffRequest) -> Result<DiffResponse, Status> {
+    pub(crate) async fn forward_diff(&self, id: u64, request: &DiffRequest) -> Result<DiffResponse, Status> {
         let request = AskRequest { request: request.encode_to_vec().into() };
         // No timeout here: the other replica limits how long it waits for the spoke.
         let response = self.client(id)?.ask(request).await?.into_inner();
@@ -194,7 +202,7 @@ impl Replicas {
     }
 
     /// A client for small requests.
-    fn client(&self, id: u64) -> Result<PeerClient<Channel>, Status> {
+    pub(crate) fn client(&self, id: u64) -> Result<PeerClient<Channel>, Status> {
         self.client_for(id, Traffic::Control)
     }
 
@@ -209,7 +217,7 @@ fn no_leader() -> Status {
     Status::unavailable("the hub has no leader; a majority of its replicas must be running and connected; try again")
 }
 
-async fn with_timeout<T>(response: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+pub(crate) async fn with_timeout<T>(response: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let limit = Duration::from_secs(limits::REPLICA_ANSWER_SECS_MAX);
     let timed_out =
         |_| Err(Status::unavailable(format!("another replica did not answer within {} s", limit.as_secs())));

@@ -19,16 +19,16 @@ use hub_store::Kind;
 use proto_model::{Digest, limits};
 use tokio::task::spawn_blocking;
 
-use super::{SourceConfig, panicked};
-use crate::app::Hub;
+use super::{SourceConfig, SourceService};
+use crate::ROOT_SOURCE;
 use crate::leader::{PreparedCommit, assignable};
-use crate::rendering::batch::first_within;
-use crate::rendering::results::{RenderResults, sizes};
-use crate::storage::body_cache::Bodies;
+use crate::rendering::{RenderResults, first_within, instances, sizes};
+use crate::runtime::panicked;
+use crate::storage::body_cache::BodyCache;
 
 /// Keeps caches and results from one commit of a source to the next.
 pub(super) struct Preparer {
-    hub: Arc<Hub>,
+    service: Arc<SourceService>,
     spec: SourceConfig,
     mirror: PathBuf,
     /// The previous catalog. A defective declaration keeps its last valid form.
@@ -50,9 +50,9 @@ struct Head {
 }
 
 impl Preparer {
-    pub(super) fn new(hub: Arc<Hub>, spec: SourceConfig, mirror: PathBuf) -> Self {
-        let results = RenderResults::new(Arc::clone(&hub), spec.name.clone(), mirror.clone());
-        Self { hub, spec, mirror, last: None, cache: catalog::Cache::default(), results, head: None }
+    pub(super) fn new(service: Arc<SourceService>, spec: SourceConfig, mirror: PathBuf) -> Self {
+        let results = RenderResults::new(Arc::clone(&service.rendering), spec.name.clone(), mirror.clone());
+        Self { service, spec, mirror, last: None, cache: catalog::Cache::default(), results, head: None }
     }
 
     pub(super) fn mirror(&self) -> &Path {
@@ -83,9 +83,9 @@ impl Preparer {
 
     /// Prepares a commit from the mirror. Its bodies are durable on return.
     pub(super) async fn prepare(&mut self, commit: &str) -> Result<Arc<PreparedCommit>, String> {
-        let state = self.hub.state();
+        let state = self.service.log.state();
         if self.last.is_none() {
-            self.last = last_good(state.fleet(), &self.spec.name, &self.hub.bodies).map(Arc::new);
+            self.last = last_good(state.fleet(), &self.spec.name, &self.service.bodies).map(Arc::new);
         }
         let tree = hub_git::read(&self.mirror, commit, &self.spec.path, |path, _| is_declaration(path));
         let tree = tree.await.map_err(|error| error.to_string())?;
@@ -103,19 +103,18 @@ impl Preparer {
         let mut current: BTreeSet<Digest> = inputs.iter().map(|input| input.digest).collect();
         let before = self.head.as_ref().map(|head| &*head.prepared);
         // A commit that leaves a template unchanged must not cancel the renderings of its clusters.
-        let unchanged = before
-            .iter()
-            .flat_map(|before| crate::rendering::instances::inputs(&combinations, &clusters, &before.renderings));
+        let unchanged =
+            before.iter().flat_map(|before| instances::inputs(&combinations, &clusters, &before.renderings));
         current.extend(unchanged.map(|input| input.digest));
         self.results.switch_commit(&current, before.map(|before| &*before.notes));
         let mut needed = digests_with_bundles(&inputs);
         let mut renderings = Renderings::default();
         self.results.render(inputs, &snapshot, before.map(|before| &before.renderings), &mut renderings).await?;
         // For templates that finish later, the leader requests the per-cluster renderings.
-        let instances = crate::rendering::instances::inputs(&combinations, &clusters, &renderings);
-        self.results.want_also(&instances);
-        needed.extend(digests_with_bundles(&instances));
-        self.results.render(instances, &snapshot, before.map(|before| &before.renderings), &mut renderings).await?;
+        let per_cluster = instances::inputs(&combinations, &clusters, &renderings);
+        self.results.want_also(&per_cluster);
+        needed.extend(digests_with_bundles(&per_cluster));
+        self.results.render(per_cluster, &snapshot, before.map(|before| &before.renderings), &mut renderings).await?;
         let mut defects = tree.defects;
         defects.extend(parsed.defects);
         defects.extend(wanted.defects.iter().cloned());
@@ -147,8 +146,10 @@ impl Preparer {
 
     /// The tool versions. May run the tools to find out.
     async fn tools(&self) -> Result<Tools, String> {
-        let renderer = Arc::clone(&self.hub.renderer);
-        spawn_blocking(move || renderer.tools()).await.map_err(|_| panicked("querying the helm and kustomize versions"))
+        let rendering = Arc::clone(&self.service.rendering);
+        spawn_blocking(move || rendering.renderer().tools())
+            .await
+            .map_err(|_| panicked("querying the helm and kustomize versions"))
     }
 
     /// The current commit, extended by `missing` and by renderings that finished late.
@@ -197,11 +198,11 @@ impl Preparer {
 
     /// Defects that hold the bundles whose renderings are still running.
     fn still_rendering(&self, catalog: &Catalog, inputs: &[(Digest, String)]) -> BTreeSet<Defect> {
-        let still_rendering = inputs.iter().filter(|(input, _)| self.results.is_in_flight(input));
+        let running = inputs.iter().filter(|(input, _)| self.results.is_in_flight(input));
         let message = "is still being rendered";
         let defect =
             |bundle: &String| Some(catalog.bundles.get(bundle)?.defect("spec.render", message).holding(bundle));
-        still_rendering.filter_map(|(_, bundle)| defect(bundle)).collect()
+        running.filter_map(|(_, bundle)| defect(bundle)).collect()
     }
 
     async fn parse(&mut self, snapshot: Snapshot) -> Result<(Snapshot, catalog::Parsed), String> {
@@ -223,9 +224,9 @@ impl Preparer {
         let mut resolver = Turns::default();
         loop {
             let (known, catalog) = (std::mem::take(snapshot), Arc::clone(catalog));
-            let (renderer, is_local) = (Arc::clone(&self.hub.renderer), self.is_local());
+            let (rendering, is_local) = (Arc::clone(&self.service.rendering), self.is_local());
             let work = spawn_blocking(move || {
-                let rules = Rules { kube_version: &renderer.kube_version, is_local };
+                let rules = Rules { kube_version: &rendering.renderer().kube_version, is_local };
                 let wanted = resolver.next(&catalog, &known, rules);
                 (known, wanted, resolver)
             });
@@ -245,8 +246,8 @@ impl Preparer {
 
     /// Whether the root source is a local path, in which case its authors already have access to this machine.
     fn is_local(&self) -> bool {
-        let state = self.hub.state();
-        state.fleet().sources.get(super::ROOT_SOURCE).is_some_and(|root| super::is_local(&root.url))
+        let state = self.service.log.state();
+        state.fleet().sources.get(ROOT_SOURCE).is_some_and(|root| super::is_local(&root.url))
     }
 
     async fn fill(&self, snapshot: &mut Snapshot, paths: &BTreeSet<String>) -> Result<(), String> {
@@ -263,7 +264,7 @@ impl Preparer {
             ));
         }
         let digest = Digest::of(&body);
-        let bodies = Arc::clone(&self.hub.bodies);
+        let bodies = Arc::clone(&self.service.bodies);
         let put = spawn_blocking(move || bodies.put(&[(digest, Kind::Catalog, &body)]));
         put.await.map_err(|_| panicked("storing a catalog"))?.map_err(|error| error.to_string())?;
         Ok(digest)

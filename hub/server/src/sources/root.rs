@@ -15,14 +15,17 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{error, warn};
 
-use super::{ROOT_SOURCE, SourceConfig, SourceDirs, follow, supervisor};
-use crate::app::{Hub, stopping};
+use super::poller::follow;
+use super::supervisor::{SourceDirs, supervise};
+use super::{SourceConfig, SourceService};
+use crate::ROOT_SOURCE;
 use crate::args::Run;
+use crate::runtime::stopping;
 use crate::storage::data_dir::Dir;
 
 /// Starts the source tasks for each term as leader, until the hub stops.
-pub async fn lead(hub: Arc<Hub>, dir: Dir, args: Run, fetcher: Fetcher) {
-    let (mut terms, mut stop) = (hub.leader.terms(), hub.stop.clone());
+pub(crate) async fn run(service: Arc<SourceService>, dir: Dir, args: Run, fetcher: Fetcher) {
+    let (mut terms, mut stop) = (service.leader.terms(), service.stop.clone());
     let dirs = SourceDirs { mirrors: dir.sources(), credentials: args.credentials_dir.clone() };
     loop {
         tokio::select! {
@@ -31,8 +34,8 @@ pub async fn lead(hub: Arc<Hub>, dir: Dir, args: Run, fetcher: Fetcher) {
         }
         let term = *terms.borrow();
         let mut tasks = JoinSet::new();
-        tasks.spawn(follow_root(Arc::clone(&hub), dir.clone(), args.clone(), fetcher.clone()));
-        tasks.spawn(manage(Arc::clone(&hub), dirs.clone(), fetcher.clone()));
+        tasks.spawn(follow_root(Arc::clone(&service), dir.clone(), args.clone(), fetcher.clone()));
+        tasks.spawn(supervise(Arc::clone(&service), dirs.clone(), fetcher.clone()));
         tokio::select! {
             () = stopping(&mut stop) => return,
             () = until(&mut terms, |now| *now != term) => {}
@@ -41,7 +44,7 @@ pub async fn lead(hub: Arc<Hub>, dir: Dir, args: Run, fetcher: Fetcher) {
         }
         // Anything they were about to submit belongs to the term that ended.
         tasks.shutdown().await;
-        hub.triggers.clear();
+        service.triggers.clear();
     }
 }
 
@@ -52,18 +55,18 @@ async fn until(terms: &mut watch::Receiver<Option<u64>>, condition: impl FnMut(&
     }
 }
 
-async fn follow_root(hub: Arc<Hub>, dir: Dir, args: Run, fetcher: Fetcher) {
+async fn follow_root(service: Arc<SourceService>, dir: Dir, args: Run, fetcher: Fetcher) {
     let retry_interval = Duration::from_secs(limits::PLAN_AGAIN_SECS);
     loop {
-        match record(&hub, &dir, &args).await {
-            Ok(Some(spec)) => return follow(hub, spec, fetcher).await,
+        match record(&service, &dir, &args).await {
+            Ok(Some(spec)) => return follow(service, spec, fetcher).await,
             Ok(None) => {
                 warn!("no root source is configured; start with --source URL|PATH");
                 std::future::pending::<()>().await;
             }
             Err(reason) => {
                 error!("cannot follow the root source: {reason:#}");
-                hub.status.update_source(ROOT_SOURCE, |state| state.error = Some(format!("{reason:#}")));
+                service.status.update_source(ROOT_SOURCE, |state| state.error = Some(format!("{reason:#}")));
                 tokio::time::sleep(retry_interval).await;
             }
         }
@@ -71,8 +74,8 @@ async fn follow_root(hub: Arc<Hub>, dir: Dir, args: Run, fetcher: Fetcher) {
 }
 
 /// Records the root source in the log and returns its configuration.
-async fn record(hub: &Arc<Hub>, dir: &Dir, args: &Run) -> anyhow::Result<Option<SourceConfig>> {
-    let Some(spec) = spec(hub.state().fleet(), dir, args)? else { return Ok(None) };
+async fn record(service: &Arc<SourceService>, dir: &Dir, args: &Run) -> anyhow::Result<Option<SourceConfig>> {
+    let Some(spec) = spec(service.log.state().fleet(), dir, args)? else { return Ok(None) };
     let command = Command::Source {
         source: spec.name.clone(),
         url: spec.url.clone(),
@@ -80,7 +83,7 @@ async fn record(hub: &Arc<Hub>, dir: &Dir, args: &Run) -> anyhow::Result<Option<
         path: spec.path.clone(),
         verified: spec.signers.is_some(),
     };
-    hub.leader.command(command).await.context("record the source")?;
+    service.leader.command(command).await.context("record the source")?;
     Ok(Some(spec))
 }
 
@@ -112,7 +115,7 @@ fn spec(fleet: &Fleet, dir: &Dir, args: &Run) -> anyhow::Result<Option<SourceCon
 }
 
 /// Validates the root source at startup, so that an error is not delayed until this replica becomes the leader.
-pub fn check_root(fleet: &Fleet, args: &Run) -> anyhow::Result<()> {
+pub(crate) fn check_root(fleet: &Fleet, args: &Run) -> anyhow::Result<()> {
     match &args.source {
         Some(url) => check(fleet, &absolute(url)?, args),
         None => fleet.sources.get(ROOT_SOURCE).map_or(Ok(()), |known| check(fleet, &known.url, args)),

@@ -18,26 +18,28 @@ use proto_model::{Digest, limits};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tracing::{error, info, warn};
 
-use super::{ROOT_SOURCE, SourceConfig, follow};
-use crate::app::Hub;
+use super::poller::follow;
+use super::{SourceConfig, SourceService};
+use crate::ROOT_SOURCE;
 use crate::leader::PreparedCommit;
+use crate::runtime::panicked;
 use crate::storage::state_machine;
 
 /// Local directories that sources use.
 #[derive(Clone, Debug)]
-pub struct SourceDirs {
+pub(super) struct SourceDirs {
     /// Contains the Git mirrors of all sources.
-    pub mirrors: PathBuf,
+    pub(super) mirrors: PathBuf,
     /// Contains one folder per set of credentials.
-    pub credentials: Option<PathBuf>,
+    pub(super) credentials: Option<PathBuf>,
 }
 
 /// Reconciles the pollers with the declared sources until the hub stops.
-pub(super) async fn manage(hub: Arc<Hub>, dirs: SourceDirs, fetcher: Fetcher) {
-    let (mut stop, mut applied) = (hub.stop.clone(), hub.applied.clone());
+pub(super) async fn supervise(service: Arc<SourceService>, dirs: SourceDirs, fetcher: Fetcher) {
+    let (mut stop, mut applied) = (service.stop.clone(), service.log.subscribe());
     let retry_interval = Duration::from_secs(limits::PLAN_AGAIN_SECS);
     let mut supervisor = Supervisor {
-        hub,
+        service,
         dirs,
         fetcher,
         catalog: None,
@@ -47,7 +49,7 @@ pub(super) async fn manage(hub: Arc<Hub>, dirs: SourceDirs, fetcher: Fetcher) {
     };
     loop {
         applied.mark_unchanged();
-        let before = RelevantState::of(supervisor.hub.state().fleet());
+        let before = RelevantState::of(supervisor.service.log.state().fleet());
         let succeeded = supervisor.reconcile().await.unwrap_or_else(|reason| {
             warn!(reason, "cannot read the declared sources; keeping the current ones");
             false
@@ -88,7 +90,7 @@ impl RelevantState {
 }
 
 struct Supervisor {
-    hub: Arc<Hub>,
+    service: Arc<SourceService>,
     dirs: SourceDirs,
     fetcher: Fetcher,
     /// Digest of the root catalog from which `declared` was read.
@@ -176,7 +178,7 @@ fn has_bundles(fleet: &Fleet, source: &str) -> bool {
 impl Supervisor {
     /// Returns whether every step succeeded.
     async fn reconcile(&mut self) -> Result<bool, String> {
-        let state = self.hub.state();
+        let state = self.service.log.state();
         // Until the root has been read, its declarations are unknown, so nothing is stopped.
         let root = state.fleet().sources.get(ROOT_SOURCE).and_then(|root| root.head.as_ref());
         let Some(digest) = root.map(|head| head.catalog) else { return Ok(true) };
@@ -193,23 +195,23 @@ impl Supervisor {
         });
         let wanted: Vec<SourceConfig> = self.declared.iter().map(|(name, spec)| self.dirs.spec(name, spec)).collect();
         let running = self.running.iter().map(|(name, one)| (name.clone(), &one.spec)).collect();
-        self.hub.status.retain_sources(|name| {
+        self.service.status.retain_sources(|name| {
             name == ROOT_SOURCE || self.declared.contains_key(name) || state.fleet().sources.contains_key(name)
         });
         let mut succeeded = true;
         for step in steps(state.fleet(), &wanted, &running, &self.retired) {
             let name = step.source().to_owned();
-            if let Err(reason) = self.take(step, state.fleet()).await {
+            if let Err(reason) = self.execute(step, state.fleet()).await {
                 // Continue with the other sources; this one is retried later.
                 warn!(source = name, reason, "cannot start or stop a declared source");
-                self.hub.status.update_source(&name, |state| state.error = Some(reason));
+                self.service.status.update_source(&name, |state| state.error = Some(reason));
                 succeeded = false;
             }
         }
         Ok(succeeded)
     }
 
-    async fn take(&mut self, step: Step, fleet: &Fleet) -> Result<(), String> {
+    async fn execute(&mut self, step: Step, fleet: &Fleet) -> Result<(), String> {
         match step {
             Step::Follow(spec) => self.follow(*spec).await,
             Step::Refuse(spec, reason) => self.refuse(*spec, reason).await,
@@ -220,22 +222,22 @@ impl Supervisor {
 
     /// The sources that a catalog declares. A missing catalog is an error, never an empty list.
     async fn read(&self, digest: Digest) -> Result<BTreeMap<String, SourceSpec>, String> {
-        let bodies = Arc::clone(&self.hub.bodies);
+        let bodies = Arc::clone(&self.service.bodies);
         let reading = spawn_blocking(move || {
             let body = bodies.get(&digest).ok_or("the root source's catalog is missing on this replica")?;
             Catalog::decode(&body).map_err(|error| format!("cannot decode the root source's catalog: {error}"))
         });
-        let catalog = reading.await.map_err(|_| "reading a catalog panicked".to_owned())??;
+        let catalog = reading.await.map_err(|_| panicked("reading a catalog"))??;
         Ok(catalog.sources.into_iter().map(|(name, item)| (name, item.spec)).collect())
     }
 
     /// Records a source's location in the log. If it moved, content from the old location must not be published any
     /// more.
     async fn record(&mut self, spec: &SourceConfig) -> Result<(), String> {
-        self.end(&spec.name).await;
-        self.hub.triggers.end(&spec.name);
+        self.stop_poller(&spec.name).await;
+        self.service.triggers.remove(&spec.name);
         self.retired.remove(&spec.name);
-        let state = self.hub.state();
+        let state = self.service.log.state();
         let known = state.fleet().sources.get(&spec.name);
         let same = known
             .is_some_and(|known| known.url == spec.url && known.reference == spec.reference && known.path == spec.path);
@@ -251,17 +253,17 @@ impl Supervisor {
             );
         }
         if !same {
-            self.hub.leader.forget(&spec.name).await;
+            self.service.leader.forget(&spec.name).await;
         }
         let (source, url) = (spec.name.clone(), spec.url.clone());
         let (reference, path) = (spec.reference.clone(), spec.path.clone());
         let command = Command::Source { source, url, reference, path, verified };
-        self.hub.leader.command(command).await.map(drop).map_err(|refused| refused.to_string())
+        self.service.leader.command(command).await.map(drop).map_err(|error| error.to_string())
     }
 
     /// Stops a poller and waits for it, so that it cannot later submit a commit from an old location or with old
     /// permissions.
-    async fn end(&mut self, name: &str) {
+    async fn stop_poller(&mut self, name: &str) {
         let Some(mut running) = self.running.remove(name) else { return };
         if let Some(task) = running.task.take() {
             task.abort();
@@ -273,36 +275,36 @@ impl Supervisor {
     async fn follow(&mut self, spec: SourceConfig) -> Result<(), String> {
         self.record(&spec).await?;
         info!(source = spec.name, url = spec.url, "following a source");
-        self.hub.status.update_source(&spec.name, |state| state.error = None);
+        self.service.status.update_source(&spec.name, |state| state.error = None);
         let mirror = spec.mirror();
         let (name, mirrors) = (spec.name.clone(), spec.mirrors.clone());
         let _ = spawn_blocking(move || remove_mirrors(&mirrors, &name, Some(&mirror))).await;
-        let task = tokio::spawn(follow(Arc::clone(&self.hub), spec.clone(), self.fetcher.clone()));
+        let task = tokio::spawn(follow(Arc::clone(&self.service), spec.clone(), self.fetcher.clone()));
         self.running.insert(spec.name.clone(), Running { spec, task: Some(task) });
         Ok(())
     }
 
     async fn refuse(&mut self, spec: SourceConfig, reason: &'static str) -> Result<(), String> {
         self.record(&spec).await?;
-        self.hub.status.update_source(&spec.name, |state| state.error = Some(reason.to_owned()));
+        self.service.status.update_source(&spec.name, |state| state.error = Some(reason.to_owned()));
         self.running.insert(spec.name.clone(), Running { spec, task: None });
         Ok(())
     }
 
     /// Publishes an empty catalog for the source. The deletion guard decides whether its bundles are removed.
     async fn retire(&mut self, name: &str, fleet: &Fleet) -> Result<(), String> {
-        self.end(name).await;
-        self.hub.triggers.end(name);
+        self.stop_poller(name).await;
+        self.service.triggers.remove(name);
         info!(source = name, "the source is no longer declared; removing its bundles, subject to the deletion guard");
         let reason = format!(
             "removed: {ROOT_SOURCE} no longer declares this source; it is listed until its last bundle is deleted"
         );
-        self.hub.status.update_source(name, |state| state.error = Some(reason));
+        self.service.status.update_source(name, |state| state.error = Some(reason));
         let head = fleet.sources.get(name).and_then(|source| source.head.as_ref());
         let commit = head.map(|head| head.commit.clone()).unwrap_or_default();
         if has_bundles(fleet, name) {
             let prepared = self.empty_commit(name, commit).await?;
-            self.hub.leader.prepared(Arc::new(prepared)).await.map_err(|refused| refused.to_string())?;
+            self.service.leader.prepared(Arc::new(prepared)).await.map_err(|error| error.to_string())?;
         }
         self.retired.insert(name.to_owned());
         Ok(())
@@ -312,9 +314,9 @@ impl Supervisor {
         let catalog = Catalog::default();
         let body = catalog.encode();
         let catalog_digest = Digest::of(&body);
-        let bodies = Arc::clone(&self.hub.bodies);
+        let bodies = Arc::clone(&self.service.bodies);
         let put = spawn_blocking(move || bodies.put(&[(catalog_digest, Kind::Catalog, &body)]));
-        put.await.map_err(|_| "storing a catalog panicked".to_owned())?.map_err(|error| error.to_string())?;
+        put.await.map_err(|_| panicked("storing a catalog"))?.map_err(|error| error.to_string())?;
         Ok(PreparedCommit {
             source: name.to_owned(),
             commit,
@@ -329,10 +331,10 @@ impl Supervisor {
     }
 
     async fn forget(&mut self, name: &str) -> Result<(), String> {
-        self.hub.leader.forget(name).await;
+        self.service.leader.forget(name).await;
         let command = Command::Forget { source: name.to_owned() };
-        self.hub.leader.command(command).await.map_err(|refused| refused.to_string())?;
-        self.hub.status.forget_source(name);
+        self.service.leader.command(command).await.map_err(|error| error.to_string())?;
+        self.service.status.forget_source(name);
         self.retired.remove(name);
         info!(source = name, "removed the source after its last bundle was deleted");
         let (name, mirrors) = (name.to_owned(), self.dirs.mirrors.clone());
@@ -368,8 +370,9 @@ fn remove_mirrors(mirrors: &std::path::Path, name: &str, keep: Option<&std::path
     for path in entries.filter_map(Result::ok).map(|entry| entry.path()) {
         let file = path.file_name().and_then(|file| file.to_str());
         let rest = file.and_then(|file| file.strip_prefix(name)?.strip_prefix('-'));
-        let is_ours = rest.is_some_and(|rest| rest.len() == 8 && rest.bytes().all(|byte| byte.is_ascii_hexdigit()));
-        if is_ours
+        let is_own_mirror =
+            rest.is_some_and(|rest| rest.len() == 8 && rest.bytes().all(|byte| byte.is_ascii_hexdigit()));
+        if is_own_mirror
             && Some(&*path) != keep
             && let Err(error) = std::fs::remove_dir_all(&path)
         {
@@ -430,8 +433,8 @@ mod tests {
         let a = spec("a", "/srv/a");
         let refused = steps(&fleet("https://h/root", &[], &[]), std::slice::from_ref(&a), &NONE, &BTreeSet::new());
         assert!(matches!(refused.as_slice(), [Step::Refuse(..)]), "{refused:?}");
-        let trigger = steps(&fleet("/srv/root", &[], &[]), std::slice::from_ref(&a), &NONE, &BTreeSet::new());
-        assert_eq!(trigger, [Step::Follow(Box::new(a))]);
+        let followed = steps(&fleet("/srv/root", &[], &[]), std::slice::from_ref(&a), &NONE, &BTreeSet::new());
+        assert_eq!(followed, [Step::Follow(Box::new(a))]);
     }
 
     #[test]

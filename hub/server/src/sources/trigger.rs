@@ -2,21 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::SourceConfig;
 
 /// The webhook settings and wake-up signal of one poller.
 #[derive(Debug)]
-pub struct Trigger {
-    pub name: String,
-    pub url: String,
-    pub reference: String,
+pub(crate) struct Trigger {
+    pub(crate) name: String,
+    pub(crate) url: String,
+    pub(crate) reference: String,
     /// File containing the webhook secrets.
-    pub hook_secret: Option<PathBuf>,
+    pub(crate) hook_secret: Option<PathBuf>,
     /// Whether the last read of that file failed.
     secret_unreadable: AtomicBool,
     /// Stores at most one permit, so repeated triggers cause one fetch.
@@ -25,11 +26,11 @@ pub struct Trigger {
 
 impl Trigger {
     /// Records whether the secret file is readable. Returns whether that changed.
-    pub fn set_secret_readable(&self, readable: bool) -> bool {
+    pub(crate) fn set_secret_readable(&self, readable: bool) -> bool {
         self.secret_unreadable.swap(!readable, Ordering::Relaxed) == readable
     }
 
-    pub fn fire(&self) {
+    pub(crate) fn fire(&self) {
         self.due.notify_one();
     }
 
@@ -40,17 +41,16 @@ impl Trigger {
 
 /// The triggers of all running pollers.
 #[derive(Debug, Default)]
-pub struct Triggers {
+pub(crate) struct Triggers {
     sources: Mutex<BTreeMap<String, Arc<Trigger>>>,
 }
 
 impl Triggers {
-    #[must_use]
-    pub fn all(&self) -> Vec<Arc<Trigger>> {
-        self.lock().values().cloned().collect()
+    pub(crate) fn all(&self) -> Vec<Arc<Trigger>> {
+        self.sources.lock().values().cloned().collect()
     }
 
-    pub(super) fn begin(&self, spec: &SourceConfig) -> Arc<Trigger> {
+    pub(super) fn register(&self, spec: &SourceConfig) -> Arc<Trigger> {
         let trigger = Arc::new(Trigger {
             name: spec.name.clone(),
             url: spec.url.clone(),
@@ -59,19 +59,15 @@ impl Triggers {
             secret_unreadable: AtomicBool::new(false),
             due: Notify::new(),
         });
-        self.lock().insert(spec.name.clone(), Arc::clone(&trigger));
+        self.sources.lock().insert(spec.name.clone(), Arc::clone(&trigger));
         trigger
     }
 
-    pub(super) fn end(&self, source: &str) {
-        self.lock().remove(source);
+    pub(super) fn remove(&self, source: &str) {
+        self.sources.lock().remove(source);
     }
 
     pub(super) fn clear(&self) {
-        self.lock().clear();
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Arc<Trigger>>> {
-        self.sources.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sources.lock().clear();
     }
 }

@@ -7,26 +7,26 @@ use hub_core::sync::admission::{self, Admitted, Denied};
 use proto_model::delta::{Hello, Refusal};
 use tracing::{error, warn};
 
+use super::SpokeServer;
 use super::stream::End;
-use crate::app::Hub;
 use crate::identity::Peer;
 
 /// Checks a Hello against Fleet and returns the session to open.
-pub(super) async fn admitted(hub: &Hub, cluster: &str, peer: &Peer, hello: &Hello) -> Result<Admitted, End> {
-    let state = hub.state();
+pub(super) async fn admitted(server: &SpokeServer, cluster: &str, peer: &Peer, hello: &Hello) -> Result<Admitted, End> {
+    let state = server.log.state();
     let known = match admission::standing(state.fleet(), cluster, peer.key) {
         Ok(known) => known,
         // A follower may not have applied a recent enrollment yet, so only the leader refuses.
-        Err(_) if !hub.replicas.leads() => return Err(End::Redirect),
+        Err(_) if !server.replicas.is_leader() => return Err(End::Redirect),
         Err(refusal) => return Err(End::Refused(refusal)),
     };
-    let confirmed = hub.status.confirmed(cluster, known.incarnation);
-    let mac = &hub.identity.mac;
+    let confirmed = server.registry.confirmed(cluster, known.incarnation);
+    let mac = &server.identity.mac;
     match admission::admit(state.fleet(), known, cluster, hello, mac, confirmed) {
         Ok(admitted) => Ok(admitted),
         Err(Denied::Refused(reason)) => Err(End::Refused(reason)),
         // A follower may just be lagging; the leader is not.
-        Err(Denied::Ahead) if !hub.replicas.leads() => Err(End::Redirect),
+        Err(Denied::Ahead) if !server.replicas.is_leader() => Err(End::Redirect),
         Err(Denied::Ahead) => {
             error!(
                 cluster,
@@ -34,13 +34,13 @@ pub(super) async fn admitted(hub: &Hub, cluster: &str, peer: &Peer, hello: &Hell
                 "a spoke is ahead of this hub, so the hub's data directory is out of date and planning has \
                      stopped; restart the hub on its newest directory, or stop it and run `drover-hub recover`"
             );
-            hub.leader.stop_planning().await;
+            server.leader.stop_planning().await;
             Err(End::Refused(Refusal::ForeignFence))
         }
         Err(Denied::Quarantined(reason)) => {
             let refusal = admission::refusal(reason);
             let command = admission::quarantine(state.fleet(), known, cluster, reason);
-            if let Err(error) = hub.leader.command(command).await {
+            if let Err(error) = server.leader.command(command).await {
                 // The cluster may have been replaced in the meantime.
                 warn!(cluster, reason = refusal.message(), %error, "cannot record the quarantine");
                 return Err(End::Refused(Refusal::Retry));

@@ -1,9 +1,10 @@
 //! Queues diff requests for one spoke. One is in flight at a time, and requests for the same bundle share a response.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use proto_model::limits;
 use proto_model::live_diff::{Answer, BundleDiff};
 use tokio::sync::oneshot;
@@ -12,7 +13,7 @@ use tokio::sync::oneshot;
 pub(super) type Outcome = Result<Arc<BundleDiff>, String>;
 
 #[derive(Debug, Default)]
-pub struct DiffRequests {
+pub(crate) struct DiffRequests {
     state: Mutex<State>,
 }
 
@@ -37,10 +38,9 @@ impl DiffRequest {
 
 impl DiffRequests {
     /// Queues a request; the caller must then wake the stream. `None` if the queue is full.
-    #[must_use]
-    pub fn request(&self, bundle: &str) -> Option<oneshot::Receiver<Outcome>> {
+    pub(crate) fn request(&self, bundle: &str) -> Option<oneshot::Receiver<Outcome>> {
         let (waiter, answer) = oneshot::channel();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.waiting.retain(DiffRequest::is_wanted);
         let in_flight =
             state.in_flight.as_mut().map(|(_, _, request)| request).filter(|request| request.bundle == bundle);
@@ -59,7 +59,7 @@ impl DiffRequests {
 
     /// The next request to send, unless one is in flight and has not timed out.
     pub(crate) fn next(&self, now: Instant) -> Option<(u64, String)> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let timeout = Duration::from_secs(limits::ASK_SECS_MAX);
         if state.in_flight.as_ref().is_some_and(|(_, since, _)| now.duration_since(*since) < timeout) {
             return None;
@@ -79,7 +79,7 @@ impl DiffRequests {
 
     /// Delivers the spoke's response. One that does not match the request in flight is ignored.
     pub(crate) fn respond(&self, answer: Answer) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let Some((_, _, request)) = state.in_flight.take_if(|(id, _, _)| *id == answer.id) else { return };
         drop(state);
         let outcome = answer.outcome.map(Arc::new);
@@ -91,13 +91,9 @@ impl DiffRequests {
 
     /// Fails all pending requests by dropping their senders.
     pub(crate) fn close(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.in_flight = None;
         state.waiting.clear();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -124,43 +120,43 @@ mod tests {
 
     #[test]
     fn sends_one_request_at_a_time_and_shares_responses() {
-        let (asks, now) = (DiffRequests::default(), Instant::now());
-        let mut first = asks.request("main/a").unwrap();
-        let mut second = asks.request("main/b").unwrap();
-        assert_eq!(asks.next(now), Some((1, "main/a".into())));
-        let mut third = asks.request("main/a").unwrap();
-        assert_eq!(asks.next(now), None);
-        asks.respond(answer(9, 9));
+        let (diffs, now) = (DiffRequests::default(), Instant::now());
+        let mut first = diffs.request("main/a").unwrap();
+        let mut second = diffs.request("main/b").unwrap();
+        assert_eq!(diffs.next(now), Some((1, "main/a".into())));
+        let mut third = diffs.request("main/a").unwrap();
+        assert_eq!(diffs.next(now), None);
+        diffs.respond(answer(9, 9));
         assert!(first.try_recv().is_err(), "the response is for another request");
-        asks.respond(answer(1, 3));
+        diffs.respond(answer(1, 3));
         for one in [&mut first, &mut third] {
             assert_eq!(one.try_recv().unwrap().unwrap().same, 3);
         }
-        assert_eq!(asks.next(now), Some((2, "main/b".into())));
-        asks.close();
+        assert_eq!(diffs.next(now), Some((2, "main/b".into())));
+        diffs.close();
         assert!(second.try_recv().is_err());
     }
 
     #[test]
     fn skips_timed_out_and_abandoned_requests() {
-        let (asks, now) = (DiffRequests::default(), Instant::now());
-        let _slow = asks.request("main/a").unwrap();
-        drop(asks.request("main/b"));
-        let _last = asks.request("main/c").unwrap();
-        assert_eq!(asks.next(now), Some((1, "main/a".into())));
+        let (diffs, now) = (DiffRequests::default(), Instant::now());
+        let _slow = diffs.request("main/a").unwrap();
+        drop(diffs.request("main/b"));
+        let _last = diffs.request("main/c").unwrap();
+        assert_eq!(diffs.next(now), Some((1, "main/a".into())));
         let later = now + Duration::from_secs(limits::ASK_SECS_MAX);
-        assert_eq!(asks.next(later), Some((2, "main/c".into())));
+        assert_eq!(diffs.next(later), Some((2, "main/c".into())));
     }
 
     #[test]
     fn queue_is_bounded() {
-        let asks = DiffRequests::default();
+        let diffs = DiffRequests::default();
         let kept: Vec<_> =
-            (0..limits::ASKS_PER_CLUSTER_MAX).map(|n| asks.request(&format!("main/{n}")).unwrap()).collect();
-        assert!(asks.request("main/one-more").is_none());
-        let joined: Vec<_> = (1..limits::ASKERS_MAX).map(|_| asks.request("main/0").unwrap()).collect();
-        assert!(asks.request("main/0").is_none());
+            (0..limits::ASKS_PER_CLUSTER_MAX).map(|n| diffs.request(&format!("main/{n}")).unwrap()).collect();
+        assert!(diffs.request("main/one-more").is_none());
+        let joined: Vec<_> = (1..limits::ASKERS_MAX).map(|_| diffs.request("main/0").unwrap()).collect();
+        assert!(diffs.request("main/0").is_none());
         drop((kept, joined));
-        assert!(asks.request("main/one-more").is_some());
+        assert!(diffs.request("main/one-more").is_some());
     }
 }

@@ -1,111 +1,113 @@
-//! The streams of the spokes: each is a task that moves messages between the transport and
-//! `hub_core::sync::session`, which decides.
+//! Serves the spokes' sync streams.
 //!
-//! A stream holds one message at most; the next is made when the transport has taken it. What
-//! changes meanwhile is not queued: the newest state is looked at when there is room.
+//! Each stream is a task that moves messages between the transport and `hub_core::sync::session`, which makes the
+//! decisions. A stream buffers at most one message. Changes are not queued: when the transport is ready again, the next
+//! message is computed from the latest state.
 
 mod admission;
 mod diff_requests;
 mod outgoing;
+mod registry;
 mod resync;
 mod stream;
 
 use std::sync::Arc;
-use std::time::{Instant, SystemTime};
+use std::time::Instant;
 
+use imbl::ordmap::DiffItem;
 use proto_model::delta::Refusal;
-use proto_wire::sync::sync_server::Sync;
-use proto_wire::sync::{HubMessage, SpokeMessage};
+use proto_model::limits;
+use proto_wire::sync::SpokeMessage;
 use tokio::sync::mpsc;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::Streaming;
 
-use crate::app::Hub;
-use crate::identity::{Name, Peer};
-use crate::storage::state_machine;
-use crate::tls::Remote;
+use crate::identity::{Identity, Peer};
+use crate::leader::LeaderHandle;
+use crate::metrics::Metrics;
+use crate::rate_limit::RateLimiter;
+use crate::replicas::Replicas;
+use crate::runtime::StopSignal;
+use crate::status::StatusStore;
+use crate::storage::body_cache::BodyCache;
+use crate::storage::state_machine::{FleetState, LogReader};
 
-pub use diff_requests::DiffRequests;
-use outgoing::Outgoing;
+pub(crate) use outgoing::Outgoing;
+pub(crate) use registry::SpokeRegistry;
 
-/// The service that spokes connect to.
-#[derive(Clone)]
-pub struct Service {
-    hub: Arc<Hub>,
+/// The state shared by all sync streams of this replica.
+pub(crate) struct SpokeServer {
+    identity: Arc<Identity>,
+    bodies: Arc<BodyCache>,
+    status: Arc<StatusStore>,
+    replicas: Replicas,
+    leader: LeaderHandle,
+    metrics: Arc<Metrics>,
+    stop: StopSignal,
+    log: LogReader,
+    registry: Arc<SpokeRegistry>,
+    attaches: RateLimiter,
 }
 
-impl Service {
-    /// The service of a hub.
-    #[must_use]
-    pub fn new(hub: Arc<Hub>) -> Self {
-        Self { hub }
+impl SpokeServer {
+    pub(crate) fn new(
+        identity: Arc<Identity>,
+        bodies: Arc<BodyCache>,
+        status: Arc<StatusStore>,
+        replicas: Replicas,
+        leader: LeaderHandle,
+        metrics: Arc<Metrics>,
+        stop: StopSignal,
+    ) -> Self {
+        let log = replicas.log();
+        let registry = Arc::new(SpokeRegistry::new(Arc::clone(&status)));
+        let attaches = RateLimiter::new(limits::ATTACHES_PER_SEC_MAX, Instant::now());
+        Self { identity, bodies, status, replicas, leader, metrics, stop, log, registry, attaches }
     }
-}
 
-#[tonic::async_trait]
-impl Sync for Service {
-    type ConnectStream = Outgoing;
+    pub(crate) fn registry(&self) -> Arc<SpokeRegistry> {
+        Arc::clone(&self.registry)
+    }
 
-    async fn connect(&self, request: Request<Streaming<SpokeMessage>>) -> Result<Response<Outgoing>, Status> {
-        let (cluster, peer) = cluster_of(&request)?;
-        let (out, messages) = mpsc::channel::<Result<HubMessage, Status>>(1);
-        if self.hub.attaches.take(Instant::now()) {
-            let hub = Arc::clone(&self.hub);
-            tokio::spawn(stream::serve(hub, cluster, peer, request.into_inner(), out));
+    /// Starts the task for an authorized spoke's stream, or tells the spoke to retry if too many connect at once.
+    pub(crate) fn accept(self: &Arc<Self>, peer: Arc<Peer>, inbound: Streaming<SpokeMessage>) -> Outgoing {
+        let (out, messages) = mpsc::channel(1);
+        if self.attaches.take(Instant::now()) {
+            tokio::spawn(stream::serve(Arc::clone(self), peer.name.common_name(), peer, inbound, out));
         } else {
-            self.hub.metrics.streams_refused.inc();
-            // There is room for the first message of a fresh channel.
+            self.metrics.streams_refused.inc();
+            // A new channel always has capacity for one message.
             let _ = out.try_send(Ok(stream::refused(Refusal::Retry)));
         }
-        Ok(Response::new(Outgoing::new(messages)))
+        Outgoing::new(messages)
     }
-}
 
-/// The cluster that a request's certificate names.
-fn cluster_of<T>(request: &Request<T>) -> Result<(String, Arc<Peer>), Status> {
-    let peer = request.extensions().get::<Remote>().and_then(|remote| remote.peer.clone());
-    let peer =
-        peer.ok_or_else(|| Status::unauthenticated("a cluster's certificate is needed; join with a token first"))?;
-    if !peer.is_valid_at(SystemTime::now()) {
-        return Err(Status::unauthenticated("the certificate has ended; renew it first"));
-    }
-    match &peer.name {
-        Name::Cluster(name) => Ok((name.clone(), Arc::clone(&peer))),
-        Name::Operator { .. } | Name::Replica(_) => {
-            Err(Status::permission_denied("this is an operator's or a replica's certificate, not a cluster's"))
-        }
-    }
-}
-
-/// Tells streams what concerns them: those whose cluster changed look at Fleet again.
-pub async fn dispatch(hub: Arc<Hub>) {
-    let mut applied = hub.applied.clone();
-    let mut before = state_machine::State::of(&applied.borrow_and_update());
-    while applied.changed().await.is_ok() {
-        let now = state_machine::State::of(&applied.borrow_and_update());
-        hub.metrics.applied_index.set(i64::try_from(now.index).unwrap_or(i64::MAX));
-        for change in before.fleet().clusters.diff(&now.fleet().clusters) {
-            match change {
-                imbl::ordmap::DiffItem::Add(name, _) => hub.status.nudge(name),
-                imbl::ordmap::DiffItem::Update { new: (name, _), .. } => hub.status.nudge(name),
-                imbl::ordmap::DiffItem::Remove(name, _) => {
-                    hub.status.nudge(name);
-                    hub.status.forget(name);
+    /// Watches the log and wakes the streams of the clusters that changed.
+    pub(crate) async fn dispatch(self: Arc<Self>) {
+        let mut applied = self.log.subscribe();
+        let mut before = FleetState::of(&applied.borrow_and_update());
+        while applied.changed().await.is_ok() {
+            let now = FleetState::of(&applied.borrow_and_update());
+            self.metrics.applied_index.set(i64::try_from(now.index).unwrap_or(i64::MAX));
+            for change in before.fleet().clusters.diff(&now.fleet().clusters) {
+                match change {
+                    DiffItem::Add(name, _) | DiffItem::Update { new: (name, _), .. } => self.registry.wake(name),
+                    DiffItem::Remove(name, _) => {
+                        self.registry.wake(name);
+                        self.registry.forget(name);
+                    }
                 }
             }
-        }
-        for change in before.fleet().suspensions.diff(&now.fleet().suspensions) {
-            match change {
-                imbl::ordmap::DiffItem::Add(name, _) | imbl::ordmap::DiffItem::Remove(name, _) => {
-                    hub.status.nudge(name)
-                }
-                imbl::ordmap::DiffItem::Update { new: (name, _), .. } => hub.status.nudge(name),
+            for change in before.fleet().suspensions.diff(&now.fleet().suspensions) {
+                let (DiffItem::Add(name, _) | DiffItem::Remove(name, _) | DiffItem::Update { new: (name, _), .. }) =
+                    change;
+                self.registry.wake(name);
             }
+            // Suspensions are sent again when a recovered hub is resumed.
+            let is_resumed = before.fleet().recovery.is_some() && now.fleet().recovery.is_none();
+            if is_resumed || before.fleet().level != now.fleet().level {
+                self.registry.wake_all();
+            }
+            before = now;
         }
-        // What is suspended is told again once somebody lets a recovered hub go on.
-        let is_resumed = before.fleet().recovery.is_some() && now.fleet().recovery.is_none();
-        if is_resumed || before.fleet().level != now.fleet().level {
-            hub.status.nudge_all();
-        }
-        before = now;
     }
 }

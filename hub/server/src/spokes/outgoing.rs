@@ -10,7 +10,7 @@ use tonic::Status;
 
 /// Returns `Pending` once after each message. Otherwise tonic batches ready messages into a 32 KiB buffer, which every
 /// stream would then keep.
-pub struct Outgoing {
+pub(crate) struct Outgoing {
     messages: mpsc::Receiver<Result<HubMessage, Status>>,
     should_yield: bool,
 }

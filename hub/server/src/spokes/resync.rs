@@ -13,8 +13,8 @@ use proto_model::{Digest, Report, Variables, limits};
 use tokio::task::spawn_blocking;
 use tracing::info;
 
-use crate::app::Hub;
-use crate::storage::body_cache::Bodies;
+use super::SpokeServer;
+use crate::storage::body_cache::BodyCache;
 use crate::storage::gc;
 
 /// The bundles that one spoke has reported so far.
@@ -36,24 +36,24 @@ impl Resync {
     /// Writes the reported bundles to the log. After an error, the spoke sends them again.
     pub(super) async fn finish(
         self,
-        hub: &Arc<Hub>,
+        server: &Arc<SpokeServer>,
         cluster: &str,
         session: SessionId,
         generation: u64,
     ) -> Result<(), String> {
-        let (this, name) = (Arc::clone(hub), cluster.to_owned());
+        let (this, name) = (Arc::clone(server), cluster.to_owned());
         let spoke = move || compare(&this, Spoke { cluster: &name, session: session.number, generation }, self.bundles);
-        let compare = spawn_blocking(spoke).await.map_err(|_| "internal error; see the hub's log")?;
-        let (commands, bodies) = compare.map_err(|error| error.to_string())?;
-        hub.replicas.replicate(&hub.bodies, bodies).await;
+        let difference = spawn_blocking(spoke).await.map_err(|_| "internal error; see the hub's log")?;
+        let (commands, bodies) = difference.map_err(|error| error.to_string())?;
+        server.replicas.replicate(&server.bodies, bodies).await;
         let changed: usize = commands.iter().map(|part| part.held.len() + part.gone.len()).sum();
         info!(cluster, changed, "resynced the cluster from its spoke");
         for command in commands {
-            hub.leader.command(Command::Recount(command)).await.map_err(|refused| refused.to_string())?;
+            server.leader.command(Command::Recount(command)).await.map_err(|error| error.to_string())?;
         }
         // Resubmit the reports: they referred to assignments that the hub did not know.
-        for report in hub.status.reports_of(cluster) {
-            hub.leader.report(cluster, session, Report::clone(&report), Instant::now()).await;
+        for report in server.status.reports_of(cluster) {
+            server.leader.report(cluster, session, Report::clone(&report), Instant::now()).await;
         }
         Ok(())
     }
@@ -78,13 +78,17 @@ impl resync::Bodies for Stored<'_> {
 
 /// Compares the spoke's bundles with Fleet and stores the bodies needed. Returns the commands and the digests of those
 /// bodies. Blocks.
-fn compare(hub: &Hub, spoke: Spoke<'_>, bundles: Vec<Recount>) -> Result<(Vec<Recounted>, Vec<Digest>), StoreError> {
-    let state = hub.state();
+fn compare(
+    server: &SpokeServer,
+    spoke: Spoke<'_>,
+    bundles: Vec<Recount>,
+) -> Result<(Vec<Recounted>, Vec<Digest>), StoreError> {
+    let state = server.log.state();
     let Difference { commands, variables, identities } =
-        resync::compare(state.fleet(), spoke, bundles, &Stored(&hub.bodies));
+        resync::compare(state.fleet(), spoke, bundles, &Stored(&server.bodies));
     let variables = variables.iter().map(|body| (Digest::of(body), Kind::Variables, &**body));
     let identities = identities.iter().map(|body| (Digest::of(body), Kind::Identities, &**body));
     let all: Vec<(Digest, Kind, &[u8])> = variables.chain(identities).collect();
-    hub.bodies.put_local(&all)?;
+    server.bodies.put_local(&all)?;
     Ok((commands, all.into_iter().map(|(digest, ..)| digest).collect()))
 }

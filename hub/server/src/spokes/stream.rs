@@ -18,12 +18,14 @@ use tokio::time::timeout;
 use tonic::{Status, Streaming};
 use tracing::{debug, error, info, warn};
 
+use super::SpokeServer;
 use super::admission::admitted;
+use super::registry::StreamHandle;
 use super::resync::Resync;
-use crate::app::{Hub, stopping};
 use crate::identity::authority::Request;
 use crate::identity::{Name, Peer};
-use crate::status;
+use crate::runtime::{stopping, unix_millis};
+use crate::storage::body_cache::EncodedPart;
 
 type Out = mpsc::Sender<Result<HubMessage, Status>>;
 
@@ -45,23 +47,29 @@ pub(super) fn refused(reason: Refusal) -> HubMessage {
     encoded.into_iter().next().unwrap_or_default()
 }
 
-pub(super) async fn serve(hub: Arc<Hub>, cluster: String, peer: Arc<Peer>, inbound: Streaming<SpokeMessage>, out: Out) {
+pub(super) async fn serve(
+    server: Arc<SpokeServer>,
+    cluster: String,
+    peer: Arc<Peer>,
+    inbound: Streaming<SpokeMessage>,
+    out: Out,
+) {
     let mut inbound = Inbound { messages: inbound, reader: to_hub::Reader::default() };
-    let end = match SpokeStream::attach(&hub, &cluster, &peer, &mut inbound).await {
+    let end = match SpokeStream::attach(&server, &cluster, &peer, &mut inbound).await {
         Ok(mut connection) => {
             info!(cluster, session = connection.id.number, "spoke connected");
-            hub.metrics.streams.inc();
+            server.metrics.streams.inc();
             let end = connection.run(&mut inbound, &out).await;
-            hub.metrics.streams.dec();
+            server.metrics.streams.dec();
             connection.stream.diffs.close();
-            hub.status.detach(&cluster, &connection.stream);
-            if !hub.state().fleet().clusters.contains_key(&cluster) {
-                hub.status.forget(&cluster);
+            server.registry.detach(&cluster, &connection.stream);
+            if !server.log.state().fleet().clusters.contains_key(&cluster) {
+                server.registry.forget(&cluster);
             }
             end
         }
         Err(end) => {
-            hub.metrics.streams_refused.inc();
+            server.metrics.streams_refused.inc();
             end
         }
     };
@@ -71,7 +79,7 @@ pub(super) async fn serve(hub: Arc<Hub>, cluster: String, peer: Arc<Peer>, inbou
             return;
         }
         End::Refused(reason) => {
-            info!(cluster, reason = reason.message(), "refused a spoke's stream");
+            info!(cluster, reason = reason.message(), "ended a spoke's stream");
             Ok(refused(reason))
         }
         End::ProtocolError(reason) => {
@@ -80,7 +88,7 @@ pub(super) async fn serve(hub: Arc<Hub>, cluster: String, peer: Arc<Peer>, inbou
         }
         End::Redirect => {
             debug!(cluster, "redirected a spoke to another replica");
-            let others = hub.replicas.other_addresses().into_iter().take(limits::HUB_ADDRESSES_MAX).collect();
+            let others = server.replicas.other_addresses().into_iter().take(limits::HUB_ADDRESSES_MAX).collect();
             Ok(to_spoke::encode_move(others).unwrap_or_default())
         }
     };
@@ -129,11 +137,11 @@ struct Sending {
 
 /// An established stream.
 struct SpokeStream<'a> {
-    hub: &'a Arc<Hub>,
+    server: &'a Arc<SpokeServer>,
     cluster: &'a str,
     peer: &'a Peer,
     id: SessionId,
-    stream: Arc<status::Stream>,
+    stream: Arc<StreamHandle>,
     session: Session,
     fence: Fence,
     sending: Option<Sending>,
@@ -150,56 +158,63 @@ struct SpokeStream<'a> {
 
 impl<'a> SpokeStream<'a> {
     /// Reads the Hello and records the new session in the log.
-    async fn attach(hub: &'a Arc<Hub>, cluster: &'a str, peer: &'a Peer, inbound: &mut Inbound) -> Result<Self, End> {
+    async fn attach(
+        server: &'a Arc<SpokeServer>,
+        cluster: &'a str,
+        peer: &'a Peer,
+        inbound: &mut Inbound,
+    ) -> Result<Self, End> {
         let hello = inbound.hello().await?;
-        let admitted = admitted(hub, cluster, peer, &hello).await?;
+        let admitted = admitted(server, cluster, peer, &hello).await?;
         let session = admitted.session;
-        hub.leader.command(admitted.attach(hub.state().fleet(), cluster, &hello)).await.map_err(|refused| {
-            debug!(cluster, %refused, "attach refused");
-            End::Refused(Refusal::Retry)
-        })?;
-        let stream = hub.status.attach(cluster, session, &hello).ok_or(End::Refused(Refusal::Displaced))?;
-        let opened = Self::open(hub, cluster, peer, &hello, session, Arc::clone(&stream));
+        server.leader.command(admitted.attach(server.log.state().fleet(), cluster, &hello)).await.map_err(
+            |refused| {
+                debug!(cluster, %refused, "attach refused");
+                End::Refused(Refusal::Retry)
+            },
+        )?;
+        let stream = server.registry.attach(cluster, session, &hello).ok_or(End::Refused(Refusal::Displaced))?;
+        let opened = Self::open(server, cluster, peer, &hello, session, Arc::clone(&stream));
         if opened.is_err() {
-            hub.status.detach(cluster, &stream);
+            server.registry.detach(cluster, &stream);
             return opened;
         }
         // The spoke does not resend reports that this replica has, so submit them under the new session.
-        for report in hub.status.reports_of(cluster) {
-            if is_news(hub.state().fleet(), cluster, session, &report) {
-                hub.leader.report(cluster, session, Report::clone(&report), Instant::now()).await;
+        for report in server.status.reports_of(cluster) {
+            if is_news(server.log.state().fleet(), cluster, session, &report) {
+                server.leader.report(cluster, session, Report::clone(&report), Instant::now()).await;
             }
         }
         opened
     }
 
     fn open(
-        hub: &'a Arc<Hub>,
+        server: &'a Arc<SpokeServer>,
         cluster: &'a str,
         peer: &'a Peer,
         hello: &Hello,
         id: SessionId,
-        stream: Arc<status::Stream>,
+        stream: Arc<StreamHandle>,
     ) -> Result<Self, End> {
-        let state = hub.state();
+        let state = server.log.state();
         let known = admission::standing(state.fleet(), cluster, peer.key).map_err(End::Refused)?;
         if known.incarnation != id.incarnation {
             return Err(End::Refused(Refusal::Retry));
         }
         let target = match state.fleet().is_counted(known) {
-            true => Some(target(hub, state.fleet(), known).ok_or(End::Refused(Refusal::Retry))?),
+            true => Some(target(server, state.fleet(), known).ok_or(End::Refused(Refusal::Retry))?),
             false => None,
         };
         let fence = target.as_ref().map(|target| target.fence.clone()).unwrap_or_default();
-        let mut session = Session::open(hello, target, hub.status.report_digest(cluster)).map_err(End::Refused)?;
+        let mut session = Session::open(hello, target, server.status.report_digest(cluster)).map_err(End::Refused)?;
         state.fleet().suspensions_told(cluster).iter().for_each(|all| session.suspend(all));
         if session.is_current() {
             // No delta will be sent, so no ack will come.
             let held = fence.generation;
-            hub.status.update_connection(cluster, |connection| connection.acked_generation = held);
+            server.status.update_connection(cluster, |connection| connection.acked_generation = held);
         }
         Ok(Self {
-            hub,
+            server,
             cluster,
             peer,
             id,
@@ -217,10 +232,10 @@ impl<'a> SpokeStream<'a> {
     }
 
     async fn run(&mut self, inbound: &mut Inbound, out: &Out) -> End {
-        let mut stop = self.hub.stop.clone();
+        let mut stop = self.server.stop.clone();
         let validity = self.peer.not_after.duration_since(SystemTime::now()).unwrap_or_default();
         let mut expired = std::pin::pin!(tokio::time::sleep(validity));
-        let mut isolated = std::pin::pin!(self.hub.replicas.clone().isolated());
+        let mut isolated = std::pin::pin!(self.server.replicas.clone().isolated());
         let retry = Duration::from_secs(limits::NACK_RETRY_SECS);
         let mut retry = tokio::time::interval_at(tokio::time::Instant::now() + retry, retry);
         loop {
@@ -267,30 +282,28 @@ impl<'a> SpokeStream<'a> {
             self.sending = Some(sending(&encoded(&ToSpoke::Certificate(pem))?, false));
             return Ok(());
         }
-        let Some(item) = self.session.next(&*self.hub.bodies) else {
+        let Some(item) = self.session.next(&*self.server.bodies) else {
             if let Some((id, bundle)) = self.stream.diffs.next(Instant::now()) {
                 self.sending = Some(sending(&encoded(&ToSpoke::Ask { id, bundle })?, false));
             }
             return Ok(());
         };
-        let bodies = &self.hub.bodies;
+        let bodies = &self.server.bodies;
         self.sending = Some(match item {
             Item::Welcome { want_holding, want_reports, want_recount } => {
-                let mac = &self.hub.identity.mac;
+                let mac = &self.server.identity.mac;
                 let session_token = mac.session(self.cluster, self.id.incarnation, self.id.number);
-                let addresses = self.hub.replicas.addresses();
+                let addresses = self.server.replicas.addresses();
                 let welcome = ToSpoke::Welcome { session_token, want_holding, want_reports, want_recount, addresses };
                 sending(&encoded(&welcome)?, false)
             }
             Item::Delta(mut delta) => {
-                delta.fence_mac = self.hub.identity.mac.fence(self.cluster, &delta.fence);
+                delta.fence_mac = self.server.identity.mac.fence(self.cluster, &delta.fence);
                 sending(&encoded(&ToSpoke::Delta(delta))?, true)
             }
-            Item::Variant { digest, base } => sending(&found(bodies.variant_part(digest, base), &digest)?, true),
-            Item::Body { digest, base } => sending(&found(bodies.body_part(digest, base), &digest)?, true),
-            Item::Suspensions(all) => {
-                sending(&encoded(&ToSpoke::Suspensions(told(&all, status::unix_millis())))?, false)
-            }
+            Item::Variant { digest, base } => sending(&require_part(bodies.variant_part(digest, base), &digest)?, true),
+            Item::Body { digest, base } => sending(&require_part(bodies.body_part(digest, base), &digest)?, true),
+            Item::Suspensions(all) => sending(&encoded(&ToSpoke::Suspensions(told(&all, unix_millis())))?, false),
             Item::Refused(reason) => return Err(End::Refused(reason)),
         });
         Ok(())
@@ -298,9 +311,9 @@ impl<'a> SpokeStream<'a> {
 
     /// Not part of `attach`, because the hub may reach the level that stores the rules while the stream is open.
     async fn store_spoke_rules(&mut self) {
-        let command = admission::spoke_rules(self.hub.state().fleet(), self.cluster, self.id, self.apply_rules);
+        let command = admission::spoke_rules(self.server.log.state().fleet(), self.cluster, self.id, self.apply_rules);
         if let Some(command) = command
-            && let Err(error) = self.hub.leader.command(command).await
+            && let Err(error) = self.server.leader.command(command).await
         {
             debug!(cluster = self.cluster, %error, "cannot store the spoke's apply rules; will retry");
         }
@@ -311,7 +324,7 @@ impl<'a> SpokeStream<'a> {
         if self.departure_recorded {
             return;
         }
-        let state = self.hub.state();
+        let state = self.server.log.state();
         let fleet = state.fleet();
         let known = fleet.clusters.get(self.cluster).filter(|known| known.leaving.is_some());
         let has_left =
@@ -322,7 +335,7 @@ impl<'a> SpokeStream<'a> {
         let command = Command::Left { cluster: self.cluster.to_owned() };
         // The resulting change to Fleet ends the stream. If this is rejected, Fleet changed too, and the loop tries
         // again.
-        self.departure_recorded = self.hub.leader.command(command).await.is_ok();
+        self.departure_recorded = self.server.leader.command(command).await.is_ok();
     }
 
     fn send(&mut self, permit: mpsc::Permit<'_, Result<HubMessage, Status>>) {
@@ -330,8 +343,8 @@ impl<'a> SpokeStream<'a> {
         if let Some(message) = sending.messages.next() {
             if sending.is_content {
                 let bytes = message.encoded_len() as u64;
-                self.hub.status.add_sent_bytes(self.cluster, bytes);
-                self.hub.metrics.delta_bytes.inc_by(bytes);
+                self.server.status.add_sent_bytes(self.cluster, bytes);
+                self.server.metrics.delta_bytes.inc_by(bytes);
             }
             permit.send(Ok(message));
         }
@@ -341,12 +354,12 @@ impl<'a> SpokeStream<'a> {
     }
 
     async fn receive(&mut self, incoming: ToHub) -> Result<(), End> {
-        self.hub.status.heard(self.cluster, self.id);
+        self.server.registry.confirm(self.cluster, self.id);
         match self.session.receive(incoming) {
             None => {}
             Some(News::Acked(generation)) => {
-                self.hub.metrics.acks.inc();
-                self.hub.status.update_connection(self.cluster, |connection| {
+                self.server.metrics.acks.inc();
+                self.server.status.update_connection(self.cluster, |connection| {
                     connection.acked_generation = generation;
                     connection.nack = None;
                 });
@@ -355,7 +368,7 @@ impl<'a> SpokeStream<'a> {
             Some(News::Nacked(generation, message)) => {
                 warn!(cluster = self.cluster, generation, "the spoke rejected a delta: {message}");
                 let nack = Some(message);
-                self.hub.status.update_connection(self.cluster, |connection| connection.nack = nack);
+                self.server.status.update_connection(self.cluster, |connection| connection.nack = nack);
                 return self.refresh();
             }
             Some(News::Recount(recount)) => {
@@ -366,7 +379,7 @@ impl<'a> SpokeStream<'a> {
             }
             Some(News::Recounted) => {
                 let resync = std::mem::take(&mut self.resync);
-                let result = resync.finish(self.hub, self.cluster, self.id, self.hello_generation);
+                let result = resync.finish(self.server, self.cluster, self.id, self.hello_generation);
                 let result = timeout(Duration::from_secs(limits::RECOUNT_SECS_MAX), result).await;
                 if let Err(reason) = result.unwrap_or_else(|_| Err("timed out waiting for the other replicas".into())) {
                     warn!(cluster = self.cluster, reason, "cannot record the cluster's resync; the spoke will retry");
@@ -376,11 +389,11 @@ impl<'a> SpokeStream<'a> {
                 return self.refresh();
             }
             Some(News::Report(report)) => {
-                self.hub.metrics.reports.inc();
+                self.server.metrics.reports.inc();
                 // Reports for unknown bundles must not take up the leader's queue.
-                let is_known = self.hub.state().fleet().bundles.contains_key(&report.bundle);
-                if self.hub.status.record_report(self.cluster, &report) && is_known {
-                    self.hub.leader.report(self.cluster, self.id, report, Instant::now()).await;
+                let is_known = self.server.log.state().fleet().bundles.contains_key(&report.bundle);
+                if self.server.status.record_report(self.cluster, &report) && is_known {
+                    self.server.leader.report(self.cluster, self.id, report, Instant::now()).await;
                 }
             }
             Some(News::Renew(csr)) => self.renew(&csr)?,
@@ -392,7 +405,7 @@ impl<'a> SpokeStream<'a> {
 
     /// Checks that the spoke may still be served, and updates its target from Fleet.
     fn refresh(&mut self) -> Result<(), End> {
-        let state = self.hub.state();
+        let state = self.server.log.state();
         let known = admission::standing(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
         if known.incarnation != self.id.incarnation {
             return Err(End::Refused(Refusal::Retry));
@@ -415,7 +428,7 @@ impl<'a> SpokeStream<'a> {
             return Ok(());
         }
         // If a body is missing, it has been requested, and the stream is woken when it arrives.
-        if let Some(target) = target(self.hub, state.fleet(), known) {
+        if let Some(target) = target(self.server, state.fleet(), known) {
             self.fence = target.fence.clone();
             self.session.retarget(target);
         }
@@ -424,22 +437,22 @@ impl<'a> SpokeStream<'a> {
 
     /// Issues a new certificate for the enrolled key. A different key must join with a token.
     fn renew(&mut self, csr: &[u8]) -> Result<(), End> {
-        let state = self.hub.state();
+        let state = self.server.log.state();
         admission::standing(state.fleet(), self.cluster, self.peer.key).map_err(End::Refused)?;
         let request = Request::parse(csr).map_err(|error| End::ProtocolError(error.to_string()))?;
         if request.key() != self.peer.key {
             return Err(End::ProtocolError("a renewal must be for the enrolled key".into()));
         }
         let name = Name::Cluster(self.cluster.to_owned());
-        let signed = self.hub.identity.authority.sign(&request, &name, SystemTime::now());
+        let signed = self.server.identity.authority.sign(&request, &name, SystemTime::now());
         let pem = signed.map_err(|error| End::ProtocolError(error.to_string()))?;
         self.certificate = Some(pem.into_bytes());
         Ok(())
     }
 }
 
-fn target(hub: &Hub, fleet: &Fleet, known: &Cluster) -> Option<Target> {
-    Target::of(fleet, known, |digest| hub.bodies.variables(digest))
+fn target(server: &SpokeServer, fleet: &Fleet, known: &Cluster) -> Option<Target> {
+    Target::of(fleet, known, |digest| server.bodies.variables(digest))
 }
 
 fn sending(encoded: &Encoded<HubMessage>, is_content: bool) -> Sending {
@@ -454,10 +467,7 @@ fn encoded(message: &ToSpoke) -> Result<Encoded<HubMessage>, End> {
     })
 }
 
-fn found(
-    part: Option<crate::storage::body_cache::Part>,
-    digest: &proto_model::Digest,
-) -> Result<crate::storage::body_cache::Part, End> {
+fn require_part(part: Option<EncodedPart>, digest: &proto_model::Digest) -> Result<EncodedPart, End> {
     part.ok_or_else(|| {
         error!(%digest, "an assigned or requested body is not in the store");
         End::Refused(Refusal::Retry)

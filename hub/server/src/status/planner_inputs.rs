@@ -1,9 +1,9 @@
 //! Keeps the leader's latest planner inputs on every replica, and advances their fleet clock between updates.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use hub_core::planner::Around;
+use parking_lot::Mutex;
 
 /// The latest inputs, and when they arrived; `None` while the clock is stopped.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ fn advanced((inputs, since): &(Around, Option<Instant>)) -> Around {
 impl LatestInputs {
     /// Stores new inputs. Returns whether anything other than the time changed.
     pub(super) fn set(&self, inputs: &Around) -> bool {
-        let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.0.lock();
         let is_same =
             latest.as_ref().is_some_and(|(before, _)| before.heard == inputs.heard && before.has_calendar_of(inputs));
         *latest = Some((inputs.clone(), Some(Instant::now())));
@@ -29,7 +29,7 @@ impl LatestInputs {
 
     /// Stops the clock until the next update.
     pub(super) fn stop_clock(&self) {
-        let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.0.lock();
         if let Some(latest) = latest.as_mut().filter(|(_, since)| since.is_some()) {
             *latest = (advanced(latest), None);
         }
@@ -37,7 +37,7 @@ impl LatestInputs {
 
     /// The latest inputs, with the clock advanced to now.
     pub(super) fn now(&self) -> Around {
-        let latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let latest = self.0.lock();
         latest.as_ref().map(advanced).unwrap_or_default()
     }
 }

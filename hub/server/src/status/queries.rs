@@ -10,8 +10,9 @@ use hub_core::status::{Connection, Defect, Memory};
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Report};
 
-use super::{StatusStore, unix_millis};
-use crate::leader::Defects;
+use super::StatusStore;
+use crate::runtime::unix_millis;
+use crate::storage::defects::Defects;
 
 impl Facts for StatusStore {
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
@@ -43,7 +44,7 @@ impl Memory for StatusStore {
     fn connection(&self, cluster: &str) -> Option<Connection> {
         let mut connection = match self.is_remote(cluster) {
             true => self.remote.with_cluster(cluster, |_, one| one.connection.clone())?,
-            false => self.lock().get(cluster)?.connection.clone(),
+            false => self.clusters.lock().get(cluster)?.connection.clone(),
         };
         if connection.connected {
             // HTTP/2 pings keep the connection alive, so a connected spoke counts as seen now.
@@ -58,13 +59,13 @@ impl Memory for StatusStore {
                 .remote
                 .with_cluster(cluster, |_, one| one.reports.get(bundle).map(|(report, _)| Arc::clone(report)))?;
         }
-        self.lock().get(cluster)?.reports.get(bundle).cloned()
+        self.clusters.lock().get(cluster)?.reports.get(bundle).cloned()
     }
 
     fn since_unix_millis(&self, cluster: &str, bundle: &str) -> Option<u64> {
         let since = match self.is_remote(cluster) {
             true => self.remote.with_cluster(cluster, |_, one| one.reports.get(bundle).map(|(_, since)| *since))?,
-            false => self.lock().get(cluster)?.since.get(bundle).map(|(_, since)| *since),
+            false => self.clusters.lock().get(cluster)?.since.get(bundle).map(|(_, since)| *since),
         };
         since.filter(|at| *at > 0)
     }

@@ -1,28 +1,38 @@
 //! Stores the status received from the other replicas.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use hub_core::state::SessionId;
 use hub_core::status::Connection;
-use proto_model::Report;
+use parking_lot::Mutex;
+use proto_model::{Digest, Report};
 
-use super::{SourceState, unix_millis};
-use crate::replicas::Mark;
+use super::SourceState;
+use crate::runtime::unix_millis;
 
 /// One replica's status for one cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct ClusterSnapshot {
+pub(crate) struct ClusterSnapshot {
     /// The last session opened on that replica.
-    pub session: SessionId,
-    pub connection: Connection,
+    pub(crate) session: SessionId,
+    pub(crate) connection: Connection,
     /// By bundle, the last report and when its state was first reported.
-    pub reports: BTreeMap<String, (Arc<Report>, u64)>,
+    pub(crate) reports: BTreeMap<String, (Arc<Report>, u64)>,
+}
+
+/// The digest of a replica's Fleet at one revision.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct StateDigest {
+    pub(crate) revision: u64,
+    /// The drover-hub version. Digests of different versions are not comparable.
+    pub(crate) version: String,
+    pub(crate) digest: Digest,
 }
 
 /// Status by replica id.
 #[derive(Debug, Default)]
-pub struct RemoteStatus(Mutex<BTreeMap<u64, ReplicaStatus>>);
+pub(crate) struct RemoteStatus(Mutex<BTreeMap<u64, ReplicaStatus>>);
 
 #[derive(Debug, Default)]
 struct ReplicaStatus {
@@ -41,65 +51,62 @@ struct ReplicaStatus {
 
 impl RemoteStatus {
     /// Merges an incremental update.
-    pub fn merge(
+    pub(crate) fn merge(
         &self,
         replica: u64,
         clusters: Vec<(String, ClusterSnapshot)>,
         sources: Option<BTreeMap<String, SourceState>>,
         applied_index: u64,
     ) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let status = all.entry(replica).or_default();
         status.clusters.extend(clusters);
         status.sources = sources;
         status.applied_index = Some(applied_index);
     }
 
-    pub fn set_digest(&self, replica: u64, digest: StateDigest) {
-        self.lock().entry(replica).or_default().digest = Some(digest);
+    pub(crate) fn set_digest(&self, replica: u64, digest: StateDigest) {
+        self.0.lock().entry(replica).or_default().digest = Some(digest);
     }
 
-    pub fn set_level(&self, replica: u64, level: u32) {
-        self.lock().entry(replica).or_default().level = level;
+    pub(crate) fn set_level(&self, replica: u64, level: u32) {
+        self.0.lock().entry(replica).or_default().level = level;
     }
 
-    pub fn set_clock(&self, replica: u64, theirs_unix_millis: u64) {
+    pub(crate) fn set_clock(&self, replica: u64, theirs_unix_millis: u64) {
         let skew_millis = theirs_unix_millis.abs_diff(unix_millis());
-        self.lock().entry(replica).or_default().skew_millis = skew_millis;
+        self.0.lock().entry(replica).or_default().skew_millis = skew_millis;
     }
 
     /// The largest clock difference to a reachable replica.
-    #[must_use]
-    pub fn max_clock_skew_millis(&self) -> u64 {
-        let all = self.lock();
+    pub(crate) fn max_clock_skew_millis(&self) -> u64 {
+        let all = self.0.lock();
         let reachable = all.values().filter(|status| status.applied_index.is_some());
         reachable.map(|status| status.skew_millis).max().unwrap_or_default()
     }
 
     /// The highest feature level that a replica supports; `None` if it is unreachable.
-    #[must_use]
-    pub fn level(&self, replica: u64) -> Option<u32> {
-        let all = self.lock();
-        all.get(&replica).filter(|status| status.applied_index.is_some()).map(|status| status.report_digest)
+    pub(crate) fn level(&self, replica: u64) -> Option<u32> {
+        let all = self.0.lock();
+        all.get(&replica).filter(|status| status.applied_index.is_some()).map(|status| status.level)
     }
 
     /// The latest state digest of each replica.
-    #[must_use]
-    pub fn digests(&self) -> Vec<StateDigest> {
-        self.lock().values().filter_map(|status| status.digest.clone()).collect()
+    pub(crate) fn digests(&self) -> Vec<StateDigest> {
+        self.0.lock().values().filter_map(|status| status.digest.clone()).collect()
     }
 
     /// A replica's applied index and number of connected spokes; `None` if it is unreachable.
-    pub fn progress(&self, replica: u64) -> Option<(u64, u64)> {
-        let all = self.lock();
+    pub(crate) fn progress(&self, replica: u64) -> Option<(u64, u64)> {
+        let all = self.0.lock();
         let status = all.get(&replica)?;
         let streams = status.clusters.values().filter(|one| one.connection.connected).count() as u64;
         Some((status.applied_index?, streams))
     }
 
     /// Marks a replica as unreachable and its spokes as disconnected.
-    pub fn mark_unreachable(&self, replica: u64) {
-        if let Some(status) = self.lock().get_mut(&replica) {
+    pub(crate) fn mark_unreachable(&self, replica: u64) {
+        if let Some(status) = self.0.lock().get_mut(&replica) {
             status.sources = None;
             status.applied_index = None;
             for one in status.clusters.values_mut().filter(|one| one.connection.connected) {
@@ -110,36 +117,30 @@ impl RemoteStatus {
     }
 
     /// Drops a replica that was removed from the hub.
-    pub fn forget(&self, replica: u64) {
-        self.lock().remove(&replica);
+    pub(crate) fn forget(&self, replica: u64) {
+        self.0.lock().remove(&replica);
     }
 
-    pub fn forget_cluster(&self, cluster: &str) {
-        self.lock().values_mut().for_each(|status| drop(status.clusters.remove(cluster)));
+    pub(crate) fn forget_cluster(&self, cluster: &str) {
+        self.0.lock().values_mut().for_each(|status| drop(status.clusters.remove(cluster)));
     }
 
     /// Calls `read` with the replica that has the cluster's latest session, and with its status there.
-    pub fn with_cluster<T>(&self, cluster: &str, read: impl FnOnce(u64, &ClusterSnapshot) -> T) -> Option<T> {
-        let all = self.lock();
+    pub(crate) fn with_cluster<T>(&self, cluster: &str, read: impl FnOnce(u64, &ClusterSnapshot) -> T) -> Option<T> {
+        let all = self.0.lock();
         let found = all.iter().filter_map(|(id, status)| Some((*id, status.clusters.get(cluster)?)));
         let (id, newest) = found.max_by_key(|(_, one)| one.session)?;
         Some(read(id, newest))
     }
 
     /// A source's status, if another replica is the leader.
-    #[must_use]
-    pub fn source(&self, source: &str) -> Option<SourceState> {
-        self.lock().values().find_map(|status| status.sources.as_ref()?.get(source).cloned())
+    pub(crate) fn source(&self, source: &str) -> Option<SourceState> {
+        self.0.lock().values().find_map(|status| status.sources.as_ref()?.get(source).cloned())
     }
 
     /// The leader's source names, if another replica is the leader.
-    #[must_use]
-    pub fn source_names(&self) -> Option<Vec<String>> {
-        self.lock().values().find_map(|status| Some(status.sources.as_ref()?.keys().cloned().collect()))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, ReplicaStatus>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn source_names(&self) -> Option<Vec<String>> {
+        self.0.lock().values().find_map(|status| Some(status.sources.as_ref()?.keys().cloned().collect()))
     }
 }
 

@@ -1,9 +1,11 @@
 //! Caches bodies from the content-addressed store in parsed and wire-encoded form, within a memory limit.
 //!
-//! Also tracks which bodies must be replicated, fetched or protected from garbage collection.
+//! A body is an immutable blob, such as a rendered object, that the log references by digest. This module also tracks
+//! which bodies must be replicated, fetched or protected from garbage collection.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::hash::Hash;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use hub_core::desired::VariantMeta;
@@ -11,6 +13,8 @@ use hub_core::planner::guard::{Facts, Identities};
 use hub_core::state::command::Pair;
 use hub_core::sync::session::Variants;
 use hub_store::{Kind, Store, StoreError};
+use lru::LruCache;
+use parking_lot::Mutex;
 use proto_model::delta::{BodyPart, ToSpoke, VariantPart};
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Object, Variables, Variant, limits};
@@ -19,7 +23,7 @@ use tokio::sync::Notify;
 use tracing::error;
 
 /// A message encoded once and shared by many streams.
-pub type EncodedPart = Encoded<msg::HubMessage>;
+pub(crate) type EncodedPart = Encoded<msg::HubMessage>;
 
 /// A variant's objects, each with a key that is the same for all versions of that object.
 type Objects = Arc<Vec<(Digest, String)>>;
@@ -27,7 +31,7 @@ type Objects = Arc<Vec<(Digest, String)>>;
 /// Encoded by the first caller; `None` if encoding failed.
 type EncodeOnce = Arc<OnceLock<Option<EncodedPart>>>;
 
-pub struct BodyCache {
+pub(crate) struct BodyCache {
     store: Arc<Store>,
     /// Recently stored bodies. They are not collected, because the entry that references them may still be in flight.
     pinned: Mutex<BTreeMap<Digest, Instant>>,
@@ -47,8 +51,7 @@ pub struct BodyCache {
 }
 
 impl BodyCache {
-    #[must_use]
-    pub fn new(store: Arc<Store>) -> Self {
+    pub(crate) fn new(store: Arc<Store>) -> Self {
         let bytes = limits::SHARED_BODIES_BYTES_MAX / 4;
         Self {
             store,
@@ -67,14 +70,14 @@ impl BodyCache {
     }
 
     /// Stores bodies durably, pins them and queues them for replication.
-    pub fn put(&self, bodies: &[(Digest, Kind, &[u8])]) -> Result<(), StoreError> {
+    pub(crate) fn put(&self, bodies: &[(Digest, Kind, &[u8])]) -> Result<(), StoreError> {
         self.put_local(bodies)?;
-        lock(&self.unreplicated).extend(bodies.iter().map(|(digest, ..)| *digest));
+        self.unreplicated.lock().extend(bodies.iter().map(|(digest, ..)| *digest));
         Ok(())
     }
 
     /// Like [`Self::put`], but does not queue the bodies for replication.
-    pub fn put_local(&self, bodies: &[(Digest, Kind, &[u8])]) -> Result<(), StoreError> {
+    pub(crate) fn put_local(&self, bodies: &[(Digest, Kind, &[u8])]) -> Result<(), StoreError> {
         // Pin first, so that a body that already exists is not collected in between.
         self.pin(bodies.iter().map(|(digest, ..)| *digest));
         let stored = self.store.put(bodies);
@@ -83,8 +86,8 @@ impl BodyCache {
     }
 
     /// Records whether a disk write of this kind succeeded.
-    pub fn record_disk_write(&self, kind: &'static str, succeeded: bool) {
-        let mut failing = lock(&self.failing);
+    pub(crate) fn record_disk_write(&self, kind: &'static str, succeeded: bool) {
+        let mut failing = self.failing.lock();
         if succeeded {
             failing.remove(kind);
         } else {
@@ -93,44 +96,41 @@ impl BodyCache {
     }
 
     /// Since when some kind of disk write has failed without a success in between.
-    #[must_use]
-    pub fn disk_failing_since(&self) -> Option<Instant> {
-        lock(&self.failing).values().min().copied()
+    pub(crate) fn disk_failing_since(&self) -> Option<Instant> {
+        self.failing.lock().values().min().copied()
     }
 
     /// Protects bodies from garbage collection until the log has had time to reference them.
-    pub fn pin(&self, digests: impl Iterator<Item = Digest>) {
+    pub(crate) fn pin(&self, digests: impl Iterator<Item = Digest>) {
         let now = Instant::now();
-        lock(&self.pinned).extend(digests.map(|digest| (digest, now)));
+        self.pinned.lock().extend(digests.map(|digest| (digest, now)));
     }
 
-    #[must_use]
-    pub fn take_unreplicated(&self) -> Vec<Digest> {
-        std::mem::take(&mut *lock(&self.unreplicated)).into_iter().collect()
+    pub(crate) fn take_unreplicated(&self) -> Vec<Digest> {
+        std::mem::take(&mut *self.unreplicated.lock()).into_iter().collect()
     }
 
     /// Requests a body from the other replicas.
-    pub fn mark_missing(&self, digest: Digest) {
-        let mut missing = lock(&self.missing);
+    pub(crate) fn mark_missing(&self, digest: Digest) {
+        let mut missing = self.missing.lock();
         if missing.len() < limits::BODIES_WANTED_MAX {
             missing.insert(digest);
             self.missing_added.notify_one();
         }
     }
 
-    #[must_use]
-    pub fn take_missing(&self) -> BTreeSet<Digest> {
-        std::mem::take(&mut *lock(&self.missing))
+    pub(crate) fn take_missing(&self) -> BTreeSet<Digest> {
+        std::mem::take(&mut *self.missing.lock())
     }
 
     /// Resolves when a body is marked as missing.
-    pub async fn missing_added(&self) {
+    pub(crate) async fn missing_added(&self) {
         self.missing_added.notified().await;
     }
 
     /// Deletes those of `digests` that are not pinned, and returns their number.
-    pub fn collect(&self, digests: &[Digest], now: Instant) -> Result<usize, StoreError> {
-        let mut pinned = lock(&self.pinned);
+    pub(crate) fn collect(&self, digests: &[Digest], now: Instant) -> Result<usize, StoreError> {
+        let mut pinned = self.pinned.lock();
         let grace = Duration::from_secs(limits::UNREFERENCED_BODY_SECS);
         pinned.retain(|_, at| now.saturating_duration_since(*at) < grace);
         let old: Vec<Digest> = digests.iter().filter(|digest| !pinned.contains_key(*digest)).copied().collect();
@@ -138,14 +138,12 @@ impl BodyCache {
         self.store.collect(&old)
     }
 
-    #[must_use]
-    pub fn store(&self) -> &Arc<Store> {
+    pub(crate) fn store(&self) -> &Arc<Store> {
         &self.store
     }
 
     /// Reads a body. If it is not in the store, requests it from the other replicas and returns `None`.
-    #[must_use]
-    pub fn get(&self, digest: &Digest) -> Option<Arc<[u8]>> {
+    pub(crate) fn get(&self, digest: &Digest) -> Option<Arc<[u8]>> {
         match self.store.get(digest) {
             Ok(None) => {
                 self.mark_missing(*digest);
@@ -160,22 +158,19 @@ impl BodyCache {
         }
     }
 
-    #[must_use]
-    pub fn variables(&self, digest: &Digest) -> Option<Arc<Variables>> {
+    pub(crate) fn variables(&self, digest: &Digest) -> Option<Arc<Variables>> {
         self.variables.get_or(*digest, || {
             let bytes = self.get(digest)?;
             Some((Arc::new(Variables::decode(&bytes).ok()?), bytes.len() * 2))
         })
     }
 
-    #[must_use]
-    pub fn variant(&self, digest: &Digest) -> Option<Variant> {
+    pub(crate) fn variant(&self, digest: &Digest) -> Option<Variant> {
         Variant::decode(&self.get(digest)?).ok()
     }
 
     /// Metadata of a variant's objects.
-    #[must_use]
-    pub fn meta(&self, digest: &Digest) -> Option<Arc<VariantMeta>> {
+    pub(crate) fn meta(&self, digest: &Digest) -> Option<Arc<VariantMeta>> {
         self.metas.get_or(*digest, || {
             let variant = self.variant(digest)?;
             let bodies = variant.objects.iter().map(|one| Object::from_body(self.get(one)?).ok());
@@ -187,14 +182,12 @@ impl BodyCache {
     }
 
     /// A variant encoded for streams, as a difference from `base` if given.
-    #[must_use]
-    pub fn variant_part(&self, digest: Digest, base: Option<Digest>) -> Option<EncodedPart> {
+    pub(crate) fn variant_part(&self, digest: Digest, base: Option<Digest>) -> Option<EncodedPart> {
         self.part(digest, base, |bytes| ToSpoke::Variant(VariantPart { digest, base, bytes }))
     }
 
     /// An object encoded for streams, as a difference from `base` if given.
-    #[must_use]
-    pub fn body_part(&self, digest: Digest, base: Option<Digest>) -> Option<EncodedPart> {
+    pub(crate) fn body_part(&self, digest: Digest, base: Option<Digest>) -> Option<EncodedPart> {
         self.part(digest, base, |bytes| ToSpoke::Body(BodyPart { digest, base, bytes }))
     }
 
@@ -274,92 +267,67 @@ impl Variants for BodyCache {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+/// The memory overhead of one cache entry.
+const ENTRY_BYTES: usize = 160;
 
+/// An LRU cache with a limit in bytes.
 struct Cache<K, V> {
     bytes_max: usize,
     state: Mutex<CacheState<K, V>>,
 }
 
 struct CacheState<K, V> {
-    values: BTreeMap<K, (V, usize, u64)>,
-    by_use: BTreeMap<u64, K>,
+    /// Values with their sizes.
+    entries: LruCache<K, (V, usize)>,
     bytes: usize,
-    clock: u64,
 }
 
-impl<K: Ord + Copy, V: Clone> Cache<K, V> {
+impl<K: Hash + Eq + Copy, V: Clone> Cache<K, V> {
     fn new(bytes_max: usize) -> Self {
-        let state = CacheState { values: BTreeMap::new(), by_use: BTreeMap::new(), bytes: 0, clock: 0 };
-        Self { bytes_max, state: Mutex::new(state) }
+        Self { bytes_max, state: Mutex::new(CacheState { entries: LruCache::unbounded(), bytes: 0 }) }
     }
 
+    /// Calls `make` on a miss, without holding the lock. If two callers race, the first value is kept.
     fn get_or(&self, key: K, make: impl FnOnce() -> Option<(V, usize)>) -> Option<V> {
-        if let Some(found) = self.lock().touch(&key) {
-            return Some(found);
+        if let Some((value, _)) = self.state.lock().entries.get(&key) {
+            return Some(value.clone());
         }
         let (value, bytes) = make()?;
-        let mut state = self.lock();
-        if let Some(found) = state.touch(&key) {
-            return Some(found);
+        let mut state = self.state.lock();
+        if let Some((value, _)) = state.entries.get(&key) {
+            return Some(value.clone());
         }
-        state.insert(key, value.clone(), bytes + ENTRY_BYTES);
-        state.shrink(self.bytes_max);
+        state.insert(key, value.clone(), bytes, self.bytes_max);
         Some(value)
     }
 
+    /// Updates the size of a value that has grown.
     fn resize(&self, key: &K, bytes: usize) {
-        let mut state = self.lock();
-        if let Some((value, _, _)) = state.remove(key) {
-            state.insert(*key, value, bytes + ENTRY_BYTES);
-            state.shrink(self.bytes_max);
+        let mut state = self.state.lock();
+        if let Some(value) = state.remove(key) {
+            state.insert(*key, value, bytes, self.bytes_max);
         }
     }
 
     fn remove(&self, key: &K) {
-        self.lock().remove(key);
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, CacheState<K, V>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().remove(key);
     }
 }
 
-const ENTRY_BYTES: usize = 160;
-
-impl<K: Ord + Copy, V: Clone> CacheState<K, V> {
-    fn touch(&mut self, key: &K) -> Option<V> {
-        let (value, _, used) = self.values.get_mut(key)?;
-        self.by_use.remove(used);
-        self.clock += 1;
-        *used = self.clock;
-        self.by_use.insert(self.clock, *key);
-        Some(value.clone())
-    }
-
-    fn insert(&mut self, key: K, value: V, bytes: usize) {
-        self.clock += 1;
-        self.bytes += bytes;
-        self.values.insert(key, (value, bytes, self.clock));
-        self.by_use.insert(self.clock, key);
-    }
-
-    fn remove(&mut self, key: &K) -> Option<(V, usize, u64)> {
-        let removed = self.values.remove(key)?;
-        self.by_use.remove(&removed.2);
-        self.bytes -= removed.1;
-        Some(removed)
-    }
-
-    fn shrink(&mut self, bytes_max: usize) {
-        while self.bytes > bytes_max && self.values.len() > 1 {
-            let Some((_, key)) = self.by_use.pop_first() else { return };
-            if let Some((_, bytes, _)) = self.values.remove(&key) {
-                self.bytes -= bytes;
-            }
+impl<K: Hash + Eq, V> CacheState<K, V> {
+    /// Inserts a new key and evicts down to `bytes_max`. The new entry stays whatever its size, because it is in use.
+    fn insert(&mut self, key: K, value: V, bytes: usize, bytes_max: usize) {
+        self.bytes += bytes + ENTRY_BYTES;
+        self.entries.put(key, (value, bytes + ENTRY_BYTES));
+        while self.bytes > bytes_max && self.entries.len() > 1 {
+            self.bytes -= self.entries.pop_lru().map_or(0, |(_, (_, bytes))| bytes);
         }
+    }
+
+    fn remove(&mut self, key: &K) -> Option<V> {
+        let (value, bytes) = self.entries.pop(key)?;
+        self.bytes -= bytes;
+        Some(value)
     }
 }
 
@@ -391,6 +359,6 @@ mod tests {
         cache.resize(&3, 900);
         assert_eq!(cache.get_or(3, || None), Some(3));
         assert_eq!(cache.get_or(1, || None), None);
-        assert_eq!(cache.lock().bytes, 900 + ENTRY_BYTES);
+        assert_eq!(cache.state.lock().bytes, 900 + ENTRY_BYTES);
     }
 }

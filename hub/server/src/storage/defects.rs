@@ -32,7 +32,7 @@ pub struct RenderNote {
 
 impl Defects {
     /// A bundle that was already defective in `before`, the previous commit's list, keeps its timestamp.
-    pub(super) fn of(all: Vec<Defect>, before: Option<&Self>, now_unix_millis: u64) -> Self {
+    pub(crate) fn of(all: Vec<Defect>, before: Option<&Self>, now_unix_millis: u64) -> Self {
         let (all, more) = truncate_defects(all.into_iter().map(Defect::shown).collect());
         let mut found = Self { defects: all, more, ..Self::default() };
         let was_held: BTreeSet<&String> = before.iter().flat_map(|before| before.held_bundles()).collect();
@@ -45,7 +45,7 @@ impl Defects {
     }
 
     #[must_use]
-    pub(super) fn with_notes(self, mut notes: Vec<RenderNote>) -> Self {
+    pub(crate) fn with_notes(self, mut notes: Vec<RenderNote>) -> Self {
         notes.sort();
         notes.dedup();
         notes.truncate(limits::RENDER_NOTES_MAX);

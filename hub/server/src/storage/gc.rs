@@ -1,4 +1,5 @@
-//! Garbage-collects bodies that are no longer referenced, so that the store does not grow with every commit.
+//! Garbage-collects bodies (stored blobs) that are no longer referenced, so that the store does not grow with every
+//! commit.
 //!
 //! A body is deleted only after Fleet has not referenced it for a grace period, so that a publish or a delta in flight
 //! still finds it. Each replica collects on its own, outside the log: Fleet references variants, but a variant's object
@@ -16,13 +17,14 @@ use proto_model::{Digest, Variant, limits};
 use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
-use crate::app::Hub;
-use crate::storage::body_cache::Bodies;
+use super::body_cache::BodyCache;
+use super::state_machine::LogReader;
+use crate::runtime::StopSignal;
 
 /// Collects periodically until the hub stops.
-pub(crate) async fn run(hub: Arc<Hub>) {
+pub(crate) async fn run(log: LogReader, bodies: Arc<BodyCache>, mut stop: StopSignal) {
     let mut unreferenced = Unreferenced::default();
-    let mut stop = hub.stop.clone();
+
     let mut interval = tokio::time::interval(Duration::from_secs(limits::COLLECT_SECS));
     loop {
         tokio::select! {
@@ -30,9 +32,9 @@ pub(crate) async fn run(hub: Arc<Hub>) {
             _ = interval.tick() => {}
         }
         let pass = {
-            let hub = Arc::clone(&hub);
+            let (log, bodies) = (log.clone(), Arc::clone(&bodies));
             spawn_blocking(move || {
-                let collected = collect(hub.state().fleet(), &hub.bodies, &mut unreferenced, Instant::now());
+                let collected = collect(log.state().fleet(), &bodies, &mut unreferenced, Instant::now());
                 (unreferenced, collected)
             })
         };

@@ -2,15 +2,18 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use hub_core::state::command::Entry;
 use hub_core::state::{Answer, Fleet, LEVEL, Refused, too_new};
 use hub_raft::{InitError, Machine, Stop};
 use proto_model::limits;
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
+use tonic::Status;
 
-use crate::storage::data_dir::Dir;
+use super::data_dir::Dir;
 
 pub type Raft = hub_raft::Raft<Replicated>;
 /// The state machine and the index of its last applied entry.
@@ -122,6 +125,37 @@ impl FleetState {
     #[must_use]
     pub fn checkpoint(&self) -> Option<Arc<Fleet>> {
         self.machine.checkpoint.clone()
+    }
+}
+
+/// Read access to the state that this replica has applied.
+#[derive(Clone)]
+pub(crate) struct LogReader(watch::Receiver<Applied>);
+
+impl LogReader {
+    pub(crate) fn new(raft: &Raft) -> Self {
+        Self(raft.applied())
+    }
+
+    pub(crate) fn state(&self) -> FleetState {
+        FleetState::of(&self.0.borrow())
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Applied> {
+        self.0.clone()
+    }
+
+    /// Waits, for a limited time, until this replica has applied `min_applied_index`.
+    pub(crate) async fn state_at(&self, min_applied_index: u64) -> Result<FleetState, Status> {
+        let mut applied = self.subscribe();
+        let wait = Duration::from_secs(limits::MIN_APPLIED_WAIT_SECS_MAX);
+        match tokio::time::timeout(wait, applied.wait_for(|now| now.index >= min_applied_index)).await {
+            Ok(Ok(now)) => Ok(FleetState::of(&now)),
+            Ok(Err(_)) => Err(Status::unavailable("the hub is stopping; try again")),
+            Err(_) => Err(Status::unavailable(format!(
+                "this replica has not applied log entry {min_applied_index} yet; try again, or use another replica"
+            ))),
+        }
     }
 }
 

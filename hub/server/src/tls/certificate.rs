@@ -1,8 +1,9 @@
 //! Builds the rustls configuration and renews the hub's server certificate without dropping connections.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use parking_lot::RwLock;
 use proto_model::limits;
 use rustls::RootCertStore;
 use rustls::crypto::aws_lc_rs;
@@ -29,7 +30,7 @@ impl Certificate {
     /// Issues a certificate for future connections and returns the next renewal time.
     pub fn renew(&self, authority: &Authority, hosts: &[String], now: SystemTime) -> Result<SystemTime, Error> {
         let issued = authority.server(hosts, now)?;
-        *self.key.write().unwrap_or_else(PoisonError::into_inner) = issued.key;
+        *self.key.write() = issued.key;
         Ok(renew_at(now, issued.not_after))
     }
 
@@ -60,7 +61,7 @@ impl Certificate {
 
 impl ResolvesServerCert for Certificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.key.read().unwrap_or_else(PoisonError::into_inner)))
+        Some(Arc::clone(&self.key.read()))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Serves `Diff`: asks a cluster's spoke to compare a bundle's live objects with the desired state.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto_model::limits;
@@ -8,70 +9,88 @@ use proto_wire::control as wire;
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::app::Hub;
+use crate::replicas::Replicas;
+use crate::spokes::SpokeRegistry;
+use crate::status::StatusStore;
+use crate::storage::state_machine::LogReader;
 
-/// Forwards the request if the spoke is connected to another replica.
-pub(super) async fn diff(hub: &Hub, request: &wire::DiffRequest) -> Result<wire::DiffResponse, Status> {
-    let remote = hub
-        .status
-        .remote()
-        .with_cluster(&request.cluster, |replica, one| one.connection.connected.then_some(replica))
-        .flatten();
-    match remote.filter(|_| hub.status.stream(&request.cluster).is_none()) {
-        Some(replica) => hub.replicas.forward_diff(replica, request).await,
-        None => diff_local(hub, request).await,
-    }
+#[derive(Clone)]
+pub(crate) struct LiveDiffs {
+    status: Arc<StatusStore>,
+    registry: Arc<SpokeRegistry>,
+    replicas: Replicas,
+    log: LogReader,
 }
 
-/// Asks a spoke that is connected to this replica.
-pub(crate) async fn diff_local(hub: &Hub, request: &wire::DiffRequest) -> Result<wire::DiffResponse, Status> {
-    let wire::DiffRequest { cluster, bundle } = request;
-    let state = hub.state();
-    let fleet = state.fleet();
-    let Some(known) = fleet.clusters.get(cluster) else {
-        return Err(Status::not_found(format!(
-            "cluster {cluster:?} not found; list clusters with `drover cluster list`"
-        )));
-    };
-    let runs = |known: &hub_core::state::Cluster| {
-        let bundle = fleet.bundles.get(bundle)?;
-        Some(fleet.assigned(bundle, known.number).is_some() || bundle.removing.contains(known.number))
-    };
-    if runs(known) != Some(true) {
-        return Err(Status::not_found(format!(
-            "cluster {cluster} does not run bundle {bundle:?}; list its bundles with `drover explain {cluster}`"
-        )));
+impl LiveDiffs {
+    pub(crate) fn new(status: Arc<StatusStore>, registry: Arc<SpokeRegistry>, replicas: Replicas) -> Self {
+        let log = replicas.log();
+        Self { status, registry, replicas, log }
     }
-    let Some(stream) = hub.status.stream(cluster) else {
-        return Err(Status::failed_precondition(format!(
-            "cannot read live objects: the spoke of {cluster} is not connected. Its workloads keep running; \
+
+    /// Forwards the request if the spoke is connected to another replica.
+    pub(super) async fn diff(&self, request: &wire::DiffRequest) -> Result<wire::DiffResponse, Status> {
+        let remote = self
+            .status
+            .remote()
+            .with_cluster(&request.cluster, |replica, one| one.connection.connected.then_some(replica))
+            .flatten();
+        match remote.filter(|_| self.registry.stream(&request.cluster).is_none()) {
+            Some(replica) => self.replicas.forward_diff(replica, request).await,
+            None => self.diff_local(request).await,
+        }
+    }
+
+    /// Asks a spoke that is connected to this replica.
+    pub(crate) async fn diff_local(&self, request: &wire::DiffRequest) -> Result<wire::DiffResponse, Status> {
+        let wire::DiffRequest { cluster, bundle } = request;
+        let state = self.log.state();
+        let fleet = state.fleet();
+        let Some(known) = fleet.clusters.get(cluster) else {
+            return Err(Status::not_found(format!(
+                "cluster {cluster:?} not found; list clusters with `drover cluster list`"
+            )));
+        };
+        let runs = |known: &hub_core::state::Cluster| {
+            let bundle = fleet.bundles.get(bundle)?;
+            Some(fleet.assigned(bundle, known.number).is_some() || bundle.removing.contains(known.number))
+        };
+        if runs(known) != Some(true) {
+            return Err(Status::not_found(format!(
+                "cluster {cluster} does not run bundle {bundle:?}; list its bundles with `drover explain {cluster}`"
+            )));
+        }
+        let Some(stream) = self.registry.stream(cluster) else {
+            return Err(Status::failed_precondition(format!(
+                "cannot read live objects: the spoke of {cluster} is not connected. Its workloads keep running; \
                  `drover explain {cluster}` shows when it was last seen"
-        )));
-    };
-    if stream.answers < live_diff::VERSION {
-        return Err(Status::failed_precondition(format!(
-            "the spoke of {cluster} is too old to support diff; upgrade it (`drover get clusters` shows its \
+            )));
+        };
+        if stream.diff_version < live_diff::VERSION {
+            return Err(Status::failed_precondition(format!(
+                "the spoke of {cluster} is too old to support diff; upgrade it (`drover get clusters` shows its \
                  version)"
-        )));
-    }
-    let Some(answer) = stream.asks.ask(bundle) else {
-        return Err(Status::resource_exhausted(format!(
-            "too many diff requests are waiting for the spoke of {cluster}; try again"
-        )));
-    };
-    stream.changed.notify_one();
-    match timeout(Duration::from_secs(limits::ASK_SECS_MAX), answer).await {
-        Ok(Ok(Ok(diff))) => Ok(response(&diff)),
-        Ok(Ok(Err(reason))) => {
-            Err(Status::failed_precondition(format!("the spoke of {cluster} refused the diff: {reason}")))
+            )));
         }
-        Ok(Err(_)) => {
-            Err(Status::aborted(format!("the spoke of {cluster} disconnected before it answered; try again")))
+        let Some(answer) = stream.diffs.request(bundle) else {
+            return Err(Status::resource_exhausted(format!(
+                "too many diff requests are waiting for the spoke of {cluster}; try again"
+            )));
+        };
+        stream.changed.notify_one();
+        match timeout(Duration::from_secs(limits::ASK_SECS_MAX), answer).await {
+            Ok(Ok(Ok(diff))) => Ok(response(&diff)),
+            Ok(Ok(Err(reason))) => {
+                Err(Status::failed_precondition(format!("the spoke of {cluster} refused the diff: {reason}")))
+            }
+            Ok(Err(_)) => {
+                Err(Status::aborted(format!("the spoke of {cluster} disconnected before it answered; try again")))
+            }
+            Err(_) => Err(Status::aborted(format!(
+                "the spoke of {cluster} did not answer within {} s; try again",
+                limits::ASK_SECS_MAX
+            ))),
         }
-        Err(_) => Err(Status::aborted(format!(
-            "the spoke of {cluster} did not answer within {} s; try again",
-            limits::ASK_SECS_MAX
-        ))),
     }
 }
 

@@ -12,79 +12,163 @@ use proto_wire::control::execute_request::Command;
 use proto_wire::control::{ApproveDeletions, CreateJoinToken, ExecuteRequest, ExecuteResponse};
 use tonic::Status;
 
-use crate::app::Hub;
-use crate::leader::Refused;
-use crate::replicas::ReplicaToken;
-use crate::status::unix_millis;
+use crate::identity::Identity;
+use crate::leader::{CommandError, LeaderHandle};
+use crate::replicas::{ReplicaToken, Replicas};
+use crate::runtime::unix_millis;
+use crate::status::StatusStore;
+use crate::storage::state_machine::LogReader;
 
 /// Default lifetime of a join token.
 const TTL_SECS: u64 = 3600;
 
-pub(super) async fn execute(
-    hub: &Arc<Hub>,
-    operator: String,
-    request: ExecuteRequest,
-) -> Result<ExecuteResponse, Status> {
-    let ExecuteRequest { request_id, reason, command } = request;
-    validate(&request_id, &reason)?;
-    let command = command.ok_or_else(|| Status::invalid_argument("command is required"))?;
-    // A retry may arrive after the cluster was removed; the log remembers the request's result.
-    let known = |cluster: String| {
-        let state = hub.state();
-        let fleet = state.fleet();
-        if fleet.clusters.contains_key(&cluster) || fleet.requests.contains_key(&request_id) {
-            return Ok(cluster);
-        }
-        let message = format!("cluster {cluster:?} not found; list clusters with `drover cluster list`");
-        Err(Status::not_found(message))
-    };
-    let (action, token) = match command {
-        Command::AddReplica(args) => {
-            let (action, token) = replica_token(hub, &operator, &request_id, args.ttl_secs);
-            (action, token.encode())
-        }
-        Command::ResumeHub(_) => (Deed::ResumeHub, String::new()),
-        Command::RemoveReplica(args) => {
-            remove_replica(hub, args.replica).await?;
-            (Deed::RemoveReplica(args.replica), String::new())
-        }
-        Command::CreateJoinToken(args) => {
-            let (token, text) = join_token(hub, &operator, &request_id, args);
-            (Deed::CreateToken(token), text)
-        }
-        Command::RemoveCluster(args) => (remove(known(args.cluster)?, args.delete_objects, args.now)?, String::new()),
-        Command::Suspend(args) => {
-            let (cluster, bundle) = (known(args.cluster)?, non_empty(args.bundle));
-            let duration_millis = args.span_secs.saturating_mul(1_000);
-            (Deed::Suspend { cluster, bundle, span_millis: duration_millis }, String::new())
-        }
-        Command::Resume(args) => {
-            (Deed::Resume { cluster: known(args.cluster)?, bundle: non_empty(args.bundle) }, String::new())
-        }
-        Command::ReplaceCluster(args) => (Deed::ReplaceCluster(known(args.cluster)?), String::new()),
-        Command::RevokeCluster(args) => (Deed::RevokeCluster(known(args.cluster)?), String::new()),
-        Command::SteerRollout(args) => {
-            (super::rollout_actions::action(hub.state().fleet(), &*hub.status, &request_id, args)?, String::new())
-        }
-        Command::ApproveRewind(args) => (Deed::ApproveRewind { source: args.source, commit: args.head }, String::new()),
-        Command::ApproveDeletions(args) => (approve_deletions(hub.state().fleet(), &request_id, &args)?, String::new()),
-    };
-    let act = Act { request: request_id, who: operator, why: reason, deed: action.clone() };
-    let done = hub.leader.operate(act).await.map_err(|error| match error {
-        CommandError::Rejected(reason) => Status::failed_precondition(reason + &status_hint(hub, &action)),
-        other => Status::unavailable(other.to_string()),
-    })?;
-    Ok(ExecuteResponse { applied_index: done.index, message: done.message + &status_hint(hub, &action), token })
+pub(super) struct Commands {
+    identity: Arc<Identity>,
+    status: Arc<StatusStore>,
+    replicas: Replicas,
+    leader: LeaderHandle,
+    log: LogReader,
 }
 
-/// Records a backup in the audit log and returns the index of that entry.
-pub(super) async fn audit_backup(hub: &Hub, operator: String, request: String, why: String) -> Result<u64, Status> {
-    validate(&request, &why)?;
-    let done = hub.leader.operate(Act { request, who: operator, why, deed: Deed::Backup }).await;
-    done.map(|done| done.index).map_err(|error| match error {
-        CommandError::Rejected(reason) => Status::failed_precondition(reason),
-        other => Status::unavailable(other.to_string()),
-    })
+impl Commands {
+    pub(super) fn new(
+        identity: Arc<Identity>,
+        status: Arc<StatusStore>,
+        replicas: Replicas,
+        leader: LeaderHandle,
+    ) -> Self {
+        let log = replicas.log();
+        Self { identity, status, replicas, leader, log }
+    }
+
+    pub(super) async fn execute(&self, operator: String, request: ExecuteRequest) -> Result<ExecuteResponse, Status> {
+        let ExecuteRequest { request_id, reason, command } = request;
+        validate(&request_id, &reason)?;
+        let command = command.ok_or_else(|| Status::invalid_argument("command is required"))?;
+        // A retry may arrive after the cluster was removed; the log remembers the request's result.
+        let known = |cluster: String| {
+            let state = self.log.state();
+            let fleet = state.fleet();
+            if fleet.clusters.contains_key(&cluster) || fleet.requests.contains_key(&request_id) {
+                return Ok(cluster);
+            }
+            let message = format!("cluster {cluster:?} not found; list clusters with `drover cluster list`");
+            Err(Status::not_found(message))
+        };
+        let (action, token) = match command {
+            Command::AddReplica(args) => {
+                let (action, token) = self.replica_token(&operator, &request_id, args.ttl_secs);
+                (action, token.encode())
+            }
+            Command::ResumeHub(_) => (Deed::ResumeHub, String::new()),
+            Command::RemoveReplica(args) => {
+                self.remove_replica(args.replica).await?;
+                (Deed::RemoveReplica(args.replica), String::new())
+            }
+            Command::CreateJoinToken(args) => {
+                let (token, text) = self.join_token(&operator, &request_id, args);
+                (Deed::CreateToken(token), text)
+            }
+            Command::RemoveCluster(args) => {
+                (remove(known(args.cluster)?, args.delete_objects, args.now)?, String::new())
+            }
+            Command::Suspend(args) => {
+                let (cluster, bundle) = (known(args.cluster)?, non_empty(args.bundle));
+                let duration_millis = args.span_secs.saturating_mul(1_000);
+                (Deed::Suspend { cluster, bundle, span_millis: duration_millis }, String::new())
+            }
+            Command::Resume(args) => {
+                (Deed::Resume { cluster: known(args.cluster)?, bundle: non_empty(args.bundle) }, String::new())
+            }
+            Command::ReplaceCluster(args) => (Deed::ReplaceCluster(known(args.cluster)?), String::new()),
+            Command::RevokeCluster(args) => (Deed::RevokeCluster(known(args.cluster)?), String::new()),
+            Command::SteerRollout(args) => (
+                super::rollout_actions::action(self.log.state().fleet(), &*self.status, &request_id, args)?,
+                String::new(),
+            ),
+            Command::ApproveRewind(args) => {
+                (Deed::ApproveRewind { source: args.source, commit: args.head }, String::new())
+            }
+            Command::ApproveDeletions(args) => {
+                (approve_deletions(self.log.state().fleet(), &request_id, &args)?, String::new())
+            }
+        };
+        let act = Act { request: request_id, who: operator, why: reason, deed: action.clone() };
+        let done = self.leader.operate(act).await.map_err(|error| match error {
+            CommandError::Rejected(reason) => Status::failed_precondition(reason + &self.status_hint(&action)),
+            other => Status::unavailable(other.to_string()),
+        })?;
+        Ok(ExecuteResponse { applied_index: done.index, message: done.message + &self.status_hint(&action), token })
+    }
+
+    /// Records a backup in the audit log and returns the index of that entry.
+    pub(super) async fn audit_backup(&self, operator: String, request: String, reason: String) -> Result<u64, Status> {
+        validate(&request, &reason)?;
+        Ok(self.leader.operate(Act { request, who: operator, why: reason, deed: Deed::Backup }).await?.index)
+    }
+
+    /// Text appended to the result from unreplicated status: whether the spoke is connected, and local suspensions.
+    fn status_hint(&self, action: &Deed) -> String {
+        let connected = |cluster: &str| self.status.connection(cluster).filter(|connection| connection.connected);
+        match action {
+            Deed::RemoveCluster(_) => "; its objects keep their owner labels".into(),
+            Deed::Leave { cluster, .. } if !self.log.state().fleet().clusters.contains_key(cluster) => String::new(),
+            Deed::Leave { cluster, .. } if connected(cluster).is_none() => format!(
+                ". Its spoke is not connected, so the cluster is removed when it reconnects. To remove it now \
+                 and leave the owner labels on its objects, run `drover cluster remove {cluster} --now`"
+            ),
+            Deed::Suspend { cluster, .. } => match connected(cluster) {
+                None => ". Its spoke is not connected; the suspension takes effect when it reconnects".into(),
+                Some(connection) if connection.ignores_suspensions => {
+                    ". Its spoke is too old to support suspensions: it gets no updates, but keeps correcting drift"
+                        .into()
+                }
+                Some(_) => String::new(),
+            },
+            Deed::Resume { cluster, bundle } => {
+                let local = self.status.locally_suspended(cluster, bundle.as_deref());
+                if local.is_empty() {
+                    return String::new();
+                }
+                let local = local.join(", ");
+                format!(". Still suspended locally in the cluster: {local}; run `drover-spoke resume` there")
+            }
+            _ => String::new(),
+        }
+    }
+
+    /// Derives the token from the operator and the request id, so a retry returns the same token although the secret is
+    /// not stored.
+    fn join_token(&self, operator: &str, request_id: &str, args: CreateJoinToken) -> (Token, String) {
+        let (id, secret) = self.identity.mac.join_token(operator, request_id);
+        let ttl = if args.ttl_secs == 0 { TTL_SECS } else { args.ttl_secs };
+        let token = Token {
+            id: id.clone(),
+            secret: Digest::of(secret.as_bytes()),
+            names: args.names,
+            labels: args.labels.into_iter().collect(),
+            uses: args.uses.max(1),
+            expires_unix_millis: unix_millis().saturating_add(ttl.saturating_mul(1000)),
+        };
+        let text = JoinToken { addresses: self.replicas.addresses(), ca: self.identity.authority.digest(), id, secret };
+        (token, text.encode())
+    }
+
+    /// Like [`Self::join_token`], for a replica.
+    fn replica_token(&self, operator: &str, request_id: &str, ttl_secs: u64) -> (Deed, ReplicaToken) {
+        let (id, secret) = self.identity.mac.join_token(operator, &format!("replica {request_id}"));
+        let ttl = if ttl_secs == 0 { limits::REPLICA_TOKEN_SECS } else { ttl_secs };
+        let expires_unix_millis = unix_millis().saturating_add(ttl.saturating_mul(1_000));
+        let action =
+            Deed::CreateReplicaToken { id: id.clone(), secret: Digest::of(secret.as_bytes()), expires_unix_millis };
+        let ca = self.identity.authority.roots_pem().to_owned();
+        (action, ReplicaToken { addresses: self.replicas.addresses(), ca, id, secret })
+    }
+
+    /// Idempotent: succeeds if the replica has already been removed.
+    async fn remove_replica(&self, id: u64) -> Result<(), Status> {
+        if self.replicas.was_removed(id) { Ok(()) } else { self.replicas.change_membership(id, None).await }
+    }
 }
 
 fn validate(request_id: &str, reason: &str) -> Result<(), Status> {
@@ -116,68 +200,6 @@ fn remove(cluster: String, deletes_objects: bool, now: bool) -> Result<Deed, Sta
         (true, false) => Ok(Deed::RemoveCluster(cluster)),
         (false, _) => Ok(Deed::Leave { cluster, deletes_objects }),
     }
-}
-
-/// Text appended to the result from unreplicated status: whether the spoke is connected, and local suspensions.
-fn status_hint(hub: &Hub, action: &Deed) -> String {
-    let connected = |cluster: &str| hub.status.connection(cluster).filter(|connection| connection.connected);
-    match action {
-        Deed::RemoveCluster(_) => "; its objects keep their owner labels".into(),
-        Deed::Leave { cluster, .. } if !hub.state().fleet().clusters.contains_key(cluster) => String::new(),
-        Deed::Leave { cluster, .. } if connected(cluster).is_none() => format!(
-            ". Its spoke is not connected, so the cluster is removed when it reconnects. To remove it now \
-                 and leave the owner labels on its objects, run `drover cluster remove {cluster} --now`"
-        ),
-        Deed::Suspend { cluster, .. } => match connected(cluster) {
-            None => ". Its spoke is not connected; the suspension takes effect when it reconnects".into(),
-            Some(connection) if connection.ignores_suspensions => {
-                ". Its spoke is too old to support suspensions: it gets no updates, but keeps correcting drift".into()
-            }
-            Some(_) => String::new(),
-        },
-        Deed::Resume { cluster, bundle } => {
-            let local = hub.status.locally_suspended(cluster, bundle.as_deref());
-            if local.is_empty() {
-                return String::new();
-            }
-            let local = local.join(", ");
-            format!(". Still suspended locally in the cluster: {local}; run `drover-spoke resume` there")
-        }
-        _ => String::new(),
-    }
-}
-
-/// Derives the token from the operator and the request id, so a retry returns the same token although the secret is not
-/// stored.
-fn join_token(hub: &Hub, operator: &str, request_id: &str, args: CreateJoinToken) -> (Token, String) {
-    let (id, secret) = hub.identity.mac.join_token(operator, request_id);
-    let ttl = if args.ttl_secs == 0 { TTL_SECS } else { args.ttl_secs };
-    let token = Token {
-        id: id.clone(),
-        secret: Digest::of(secret.as_bytes()),
-        names: args.names,
-        labels: args.labels.into_iter().collect(),
-        uses: args.uses.max(1),
-        expires_unix_millis: unix_millis().saturating_add(ttl.saturating_mul(1000)),
-    };
-    let text = JoinToken { addresses: hub.replicas.addresses(), ca: hub.identity.authority.digest(), id, secret };
-    (token, text.encode())
-}
-
-/// Like [`Self::join_token`], for a replica.
-fn replica_token(hub: &Hub, operator: &str, request_id: &str, ttl_secs: u64) -> (Deed, ReplicaToken) {
-    let (id, secret) = hub.identity.mac.join_token(operator, &format!("replica {request_id}"));
-    let ttl = if ttl_secs == 0 { limits::REPLICA_TOKEN_SECS } else { ttl_secs };
-    let expires_unix_millis = unix_millis().saturating_add(ttl.saturating_mul(1_000));
-    let action =
-        Deed::CreateReplicaToken { id: id.clone(), secret: Digest::of(secret.as_bytes()), expires_unix_millis };
-    let ca = hub.identity.authority.roots_pem().to_owned();
-    (action, ReplicaToken { addresses: hub.replicas.addresses(), ca, id, secret })
-}
-
-/// Idempotent: succeeds if the replica has already been removed.
-async fn remove_replica(hub: &Hub, id: u64) -> Result<(), Status> {
-    if hub.raft.was_removed(id) { Ok(()) } else { hub.replicas.change(id, None).await }
 }
 
 /// Approves the deletions that the guard holds now. If the request names the set that was shown, it must still match.

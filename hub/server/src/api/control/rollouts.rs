@@ -6,10 +6,10 @@ use hub_core::state::{Failed, Fleet, Past};
 use hub_core::status::{self, RolloutView, WaveView, last_word, word};
 use proto_wire::control::{self, PastRollout, PastWave, Rollout, Wave};
 
-use crate::app::Hub;
+use crate::status::StatusStore;
 
 /// The rollouts of `bundles`, or of all bundles if it is empty.
-pub(super) fn rollouts(hub: &Hub, fleet: &Fleet, bundles: &[String]) -> Vec<Rollout> {
+pub(super) fn rollouts(store: &StatusStore, fleet: &Fleet, bundles: &[String]) -> Vec<Rollout> {
     let convert = |one: RolloutView| {
         let Some(bundle) = fleet.bundles.get(&one.bundle).filter(|_| !bundles.is_empty()) else {
             return rollout(one);
@@ -19,7 +19,7 @@ pub(super) fn rollouts(hub: &Hub, fleet: &Fleet, bundles: &[String]) -> Vec<Roll
         let past = one.past.iter().map(|past| past_rollout(past, last_word(&past.state))).collect();
         Rollout { past, record, ..rollout(one) }
     };
-    status::rollouts(fleet, &*hub.status, bundles).into_iter().map(convert).collect()
+    status::rollouts(fleet, store, bundles).into_iter().map(convert).collect()
 }
 
 fn rollout(view: RolloutView) -> Rollout {

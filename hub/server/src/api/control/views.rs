@@ -1,6 +1,7 @@
 //! Serves `Status`, `Explain` and `Get`: converts the views of `hub_core::status` to protobuf messages.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use hub_core::desired::{ClusterFacts, Common, Resolved, layers};
 use hub_core::source::catalog::spec::BundleSpec;
@@ -15,18 +16,187 @@ use proto_wire::control as wire;
 use proto_wire::control::get_request::What;
 use tonic::Status;
 
-use crate::app::Hub;
-use crate::leader::Defects;
-use crate::sources::ROOT_SOURCE;
-use crate::storage::state_machine::State;
+use crate::ROOT_SOURCE;
+use crate::replicas::Replicas;
+use crate::status::StatusStore;
+use crate::storage::body_cache::BodyCache;
+use crate::storage::defects::Defects;
+use crate::storage::state_machine::FleetState;
 
-pub(super) fn status(hub: &Hub, state: &FleetState, request: &wire::StatusRequest) -> wire::StatusResponse {
-    let clusters = status::clusters(state.fleet(), &*hub.status, &request.clusters, &request.bundles);
-    wire::StatusResponse {
-        applied_index: state.index,
-        sources: sources(hub, state.fleet()),
-        clusters: clusters.into_iter().map(cluster).collect(),
-        recovery: recovery(state.fleet()),
+pub(super) struct Views {
+    status: Arc<StatusStore>,
+    bodies: Arc<BodyCache>,
+    replicas: Replicas,
+}
+
+impl Views {
+    pub(super) fn new(status: Arc<StatusStore>, bodies: Arc<BodyCache>, replicas: Replicas) -> Self {
+        Self { status, bodies, replicas }
+    }
+
+    pub(super) fn status(&self, state: &FleetState, request: &wire::StatusRequest) -> wire::StatusResponse {
+        let clusters = status::clusters(state.fleet(), &*self.status, &request.clusters, &request.bundles);
+        wire::StatusResponse {
+            applied_index: state.index,
+            sources: self.sources(state.fleet()),
+            clusters: clusters.into_iter().map(cluster).collect(),
+            recovery: recovery(state.fleet()),
+        }
+    }
+
+    pub(super) fn explain(
+        &self,
+        state: &FleetState,
+        request: &wire::ExplainRequest,
+    ) -> Result<wire::ExplainResponse, Status> {
+        let fleet = state.fleet();
+        let bundles: Vec<String> = Some(&request.bundle).filter(|name| !name.is_empty()).into_iter().cloned().collect();
+        let only = std::slice::from_ref(&request.cluster);
+        let found = status::clusters(fleet, &*self.status, only, &bundles).pop();
+        let (Some(view), Some(known)) = (found, fleet.clusters.get(&request.cluster)) else {
+            return Err(Status::not_found(format!(
+                "cluster {:?} not found; list clusters with `drover cluster list`",
+                request.cluster
+            )));
+        };
+        if !request.bundle.is_empty() && view.bundles.is_empty() {
+            return Err(Status::not_found(format!(
+                "cluster {} does not run bundle {:?} and is not selected by it; list bundles with `drover get \
+                 bundles`, and errors in Git with `drover get sources -o json`",
+                request.cluster, request.bundle
+            )));
+        }
+        let variables = self.variables(fleet, &request.cluster, known, &view);
+        let notes = self.notes(fleet, &view);
+        Ok(wire::ExplainResponse { applied_index: state.index, cluster: Some(cluster(view)), variables, notes })
+    }
+
+    pub(super) fn get(&self, state: &FleetState, request: &wire::GetRequest) -> Result<wire::GetResponse, Status> {
+        let fleet = state.fleet();
+        let mut response = wire::GetResponse { applied_index: state.index, ..Default::default() };
+        match &request.what {
+            Some(What::Clusters(_)) => {
+                let all = status::clusters(fleet, &*self.status, &[], &[]);
+                response.clusters = all.into_iter().map(cluster).collect();
+            }
+            Some(What::Bundles(_)) => {
+                response.bundles = status::bundles(fleet, &*self.status).into_iter().map(summary).collect();
+            }
+            Some(What::Sources(_)) => response.sources = self.sources(fleet),
+            Some(What::Tokens(_)) => response.tokens = tokens(fleet),
+            Some(What::Audit(_)) => {
+                let lines = fleet.audit.iter().map(|line| wire::Audit {
+                    unix_millis: line.at_unix_millis,
+                    who: line.who.clone(),
+                    what: line.what.clone(),
+                    why: line.why.clone(),
+                });
+                response.audit = lines.collect();
+            }
+            Some(What::Replicas(_)) => response.replicas = self.replicas(state),
+            Some(What::Rollouts(args)) => {
+                response.rollouts = super::rollouts::rollouts(&self.status, fleet, &args.bundles)
+            }
+            None => {
+                let kinds = "clusters, bundles, sources, tokens, audit or replicas";
+                return Err(Status::invalid_argument(format!("a resource type is required: {kinds}")));
+            }
+        }
+        Ok(response)
+    }
+
+    fn replicas(&self, state: &FleetState) -> Vec<wire::Replica> {
+        let (own_id, leader) = (self.replicas.own_id(), *self.replicas.leader().borrow());
+        let view = |member: Member| {
+            let is_own = member.id == own_id;
+            let progress = self.status.remote().progress(member.id);
+            let here = || (state.index, self.status.connected_count() as u64);
+            let (applied_index, clusters) = if is_own { here() } else { progress.unwrap_or_default() };
+            wire::Replica {
+                replica: member.id,
+                address: member.address,
+                votes: member.votes,
+                leads: leader == Leader::Other(member.id) || (is_own && self.replicas.is_leader()),
+                answers: is_own || progress.is_some(),
+                applied_index,
+                clusters,
+            }
+        };
+        self.replicas.members().into_iter().map(view).collect()
+    }
+
+    fn sources(&self, fleet: &Fleet) -> Vec<wire::Source> {
+        let sources = fleet.sources.iter().map(|(name, source)| {
+            let head = source.head.as_ref();
+            let found = head.and_then(|head| self.defects(&head.defects)).unwrap_or_default();
+            wire::Source {
+                source: name.clone(),
+                commit: head.map(|head| head.commit.clone()).unwrap_or_default(),
+                defects: found.defects.into_iter().map(defect).collect(),
+                url: source.url.clone(),
+                r#ref: source.reference.clone(),
+                path: source.path.clone(),
+                error: self.status.source_error(name).unwrap_or_default(),
+                rewind_commit: source.rewind.as_ref().map(|rewind| rewind.commit.clone()).unwrap_or_default(),
+                defects_more: found.more,
+                fetched_unix_millis: self.status.fetched_unix_millis(name).unwrap_or_default(),
+            }
+        });
+        // Also list declared sources that could not be added to the log, with their errors.
+        let others = self.status.source_names().into_iter().filter(|name| !fleet.sources.contains_key(name));
+        let others = others.filter_map(|source| {
+            let error = self.status.source_error(&source)?;
+            Some(wire::Source { source, error, ..wire::Source::default() })
+        });
+        sources.chain(others).collect()
+    }
+
+    /// Rendering notes for the bundles in `view`, from the current heads of their sources.
+    fn notes(&self, fleet: &Fleet, view: &ClusterView) -> Vec<wire::Defect> {
+        let head = |name: &str| fleet.sources.get(name)?.head.as_ref();
+        let stored: BTreeMap<&str, Defects> =
+            fleet.sources.keys().filter_map(|name| Some((&**name, self.defects(&head(name)?.defects)?))).collect();
+        let of_bundle = |one: &BundleView| {
+            let stored = one.bundle.split('/').next().and_then(|name| stored.get(name));
+            stored
+                .map(|stored| stored.notes_of(&one.bundle))
+                .unwrap_or_default()
+                .into_iter()
+                .cloned()
+                .collect::<Vec<_>>()
+        };
+        view.bundles.iter().flat_map(of_bundle).map(defect).collect()
+    }
+
+    fn defects(&self, digest: &Digest) -> Option<Defects> {
+        serde_json::from_slice(&self.bodies.get(digest)?).ok()
+    }
+
+    /// For each variable that the cluster's bundles use: where its value comes from, and which values it overrides.
+    fn variables(&self, fleet: &Fleet, name: &str, known: &Cluster, view: &ClusterView) -> Vec<wire::VariableOrigin> {
+        let facts = ClusterFacts { number: known.number, name: name.to_owned(), labels: known.labels() };
+        let index: Index = [(facts.number, &facts.labels)].into_iter().collect();
+        let decode = |source: &Source| Catalog::decode(&self.bodies.get(&source.head.as_ref()?.catalog)?).ok();
+        let catalogs: BTreeMap<&str, Catalog> =
+            fleet.sources.iter().filter_map(|(name, source)| Some((&**name, decode(source)?))).collect();
+        let others = catalogs.iter().filter(|(name, _)| **name != ROOT_SOURCE).map(|(_, catalog)| catalog);
+        let common = Common::of(catalogs.get(ROOT_SOURCE).into_iter().chain(others));
+        let mut out = Vec::new();
+        for one in &view.bundles {
+            let Some(catalog) = one.bundle.split('/').next().and_then(|name| catalogs.get(name)) else {
+                continue;
+            };
+            let (Some(item), Some(bundle)) = (catalog.bundles.get(&one.bundle), fleet.bundles.get(&one.bundle)) else {
+                continue;
+            };
+            let pair = fleet.goal(bundle, known.number).or_else(|| fleet.assigned(bundle, known.number));
+            let table = pair.and_then(|pair| self.bodies.variables(&pair.variables));
+            let layers = layers(&common, item, &index);
+            for name in bound_names(item, table.as_deref()) {
+                out.push(origin(&one.bundle, &name, layers.resolve_all(&name, &facts)));
+            }
+        }
+        out
     }
 }
 
@@ -36,85 +206,6 @@ fn recovery(fleet: &Fleet) -> Option<wire::Recovery> {
         state_unix_millis: recovery.state_unix_millis,
         uncounted: fleet.uncounted().count() as u64,
     })
-}
-
-pub(super) fn explain(
-    hub: &Hub,
-    state: &FleetState,
-    request: &wire::ExplainRequest,
-) -> Result<wire::ExplainResponse, Status> {
-    let fleet = state.fleet();
-    let bundles: Vec<String> = Some(&request.bundle).filter(|name| !name.is_empty()).into_iter().cloned().collect();
-    let only = std::slice::from_ref(&request.cluster);
-    let found = status::clusters(fleet, &*hub.status, only, &bundles).pop();
-    let (Some(view), Some(known)) = (found, fleet.clusters.get(&request.cluster)) else {
-        return Err(Status::not_found(format!(
-            "cluster {:?} not found; list clusters with `drover cluster list`",
-            request.cluster
-        )));
-    };
-    if !request.bundle.is_empty() && view.bundles.is_empty() {
-        return Err(Status::not_found(format!(
-            "cluster {} does not run bundle {:?} and is not selected by it; list bundles with `drover get \
-                 bundles`, and errors in Git with `drover get sources -o json`",
-            request.cluster, request.bundle
-        )));
-    }
-    let variables = variables(hub, fleet, &request.cluster, known, &view);
-    let notes = notes(hub, fleet, &view);
-    Ok(wire::ExplainResponse { applied_index: state.index, cluster: Some(cluster(view)), variables, notes })
-}
-
-pub(super) fn get(hub: &Hub, state: &FleetState, request: &wire::GetRequest) -> Result<wire::GetResponse, Status> {
-    let fleet = state.fleet();
-    let mut response = wire::GetResponse { applied_index: state.index, ..Default::default() };
-    match &request.what {
-        Some(What::Clusters(_)) => {
-            let all = status::clusters(fleet, &*hub.status, &[], &[]);
-            response.clusters = all.into_iter().map(cluster).collect();
-        }
-        Some(What::Bundles(_)) => {
-            response.bundles = status::bundles(fleet, &*hub.status).into_iter().map(summary).collect();
-        }
-        Some(What::Sources(_)) => response.sources = sources(hub, fleet),
-        Some(What::Tokens(_)) => response.tokens = tokens(fleet),
-        Some(What::Audit(_)) => {
-            let lines = fleet.audit.iter().map(|line| wire::Audit {
-                unix_millis: line.at_unix_millis,
-                who: line.who.clone(),
-                what: line.what.clone(),
-                why: line.why.clone(),
-            });
-            response.audit = lines.collect();
-        }
-        Some(What::Replicas(_)) => response.replicas = replicas(hub, state),
-        Some(What::Rollouts(args)) => response.rollouts = super::rollouts::rollouts(hub, fleet, &args.bundles),
-        None => {
-            let kinds = "clusters, bundles, sources, tokens, audit or replicas";
-            return Err(Status::invalid_argument(format!("a resource type is required: {kinds}")));
-        }
-    }
-    Ok(response)
-}
-
-fn replicas(hub: &Hub, state: &FleetState) -> Vec<wire::Replica> {
-    let (own_id, leader) = (hub.replicas.own_id(), *hub.replicas.leader().borrow());
-    let view = |member: Member| {
-        let is_own = member.id == own_id;
-        let progress = hub.status.remote().progress(member.id);
-        let here = || (state.index, hub.status.attached() as u64);
-        let (applied_index, clusters) = if is_own { here() } else { progress.unwrap_or_default() };
-        wire::Replica {
-            replica: member.id,
-            address: member.address,
-            votes: member.votes,
-            leads: leader == Leader::Other(member.id) || (is_own && hub.replicas.leads()),
-            answers: is_own || progress.is_some(),
-            applied_index,
-            clusters,
-        }
-    };
-    hub.replicas.members().into_iter().map(view).collect()
 }
 
 fn cluster(view: ClusterView) -> wire::Cluster {
@@ -223,78 +314,9 @@ fn tokens(fleet: &Fleet) -> Vec<wire::Token> {
     tokens.collect()
 }
 
-fn sources(hub: &Hub, fleet: &Fleet) -> Vec<wire::Source> {
-    let sources = fleet.sources.iter().map(|(name, source)| {
-        let head = source.head.as_ref();
-        let found = head.and_then(|head| defects(hub, &head.defects)).unwrap_or_default();
-        wire::Source {
-            source: name.clone(),
-            commit: head.map(|head| head.commit.clone()).unwrap_or_default(),
-            defects: found.defects.into_iter().map(defect).collect(),
-            url: source.url.clone(),
-            r#ref: source.reference.clone(),
-            path: source.path.clone(),
-            error: hub.status.source_error(name).unwrap_or_default(),
-            rewind_commit: source.rewind.as_ref().map(|rewind| rewind.commit.clone()).unwrap_or_default(),
-            defects_more: found.more,
-            fetched_unix_millis: hub.status.fetched_unix_millis(name).unwrap_or_default(),
-        }
-    });
-    // Also list declared sources that could not be added to the log, with their errors.
-    let others = hub.status.source_names().into_iter().filter(|name| !fleet.sources.contains_key(name));
-    let others = others.filter_map(|source| {
-        let error = hub.status.source_error(&source)?;
-        Some(wire::Source { source, error, ..wire::Source::default() })
-    });
-    sources.chain(others).collect()
-}
-
 fn defect(defect: Defect) -> wire::Defect {
     let Defect { file, line, message, bundle, note } = defect;
     wire::Defect { file, line, message, bundle: bundle.unwrap_or_default(), note }
-}
-
-/// Rendering notes for the bundles in `view`, from the current heads of their sources.
-fn notes(hub: &Hub, fleet: &Fleet, view: &ClusterView) -> Vec<wire::Defect> {
-    let head = |name: &str| fleet.sources.get(name)?.head.as_ref();
-    let stored: BTreeMap<&str, Defects> =
-        fleet.sources.keys().filter_map(|name| Some((&**name, defects(hub, &head(name)?.defects)?))).collect();
-    let of_bundle = |one: &BundleView| {
-        let stored = one.bundle.split('/').next().and_then(|name| stored.get(name));
-        stored.map(|stored| stored.notes_of(&one.bundle)).unwrap_or_default().into_iter().cloned().collect::<Vec<_>>()
-    };
-    view.bundles.iter().flat_map(of_bundle).map(defect).collect()
-}
-
-fn defects(hub: &Hub, digest: &Digest) -> Option<Defects> {
-    serde_json::from_slice(&hub.bodies.get(digest)?).ok()
-}
-
-/// For each variable that the cluster's bundles use: where its value comes from, and which values it overrides.
-fn variables(hub: &Hub, fleet: &Fleet, name: &str, known: &Cluster, view: &ClusterView) -> Vec<wire::VariableOrigin> {
-    let facts = ClusterFacts { number: known.number, name: name.to_owned(), labels: known.labels() };
-    let index: Index = [(facts.number, &facts.labels)].into_iter().collect();
-    let decode = |source: &Source| Catalog::decode(&hub.bodies.get(&source.head.as_ref()?.catalog)?).ok();
-    let catalogs: BTreeMap<&str, Catalog> =
-        fleet.sources.iter().filter_map(|(name, source)| Some((&**name, decode(source)?))).collect();
-    let others = catalogs.iter().filter(|(name, _)| **name != ROOT_SOURCE).map(|(_, catalog)| catalog);
-    let common = Common::of(catalogs.get(ROOT_SOURCE).into_iter().chain(others));
-    let mut out = Vec::new();
-    for one in &view.bundles {
-        let Some(catalog) = one.bundle.split('/').next().and_then(|name| catalogs.get(name)) else {
-            continue;
-        };
-        let (Some(item), Some(bundle)) = (catalog.bundles.get(&one.bundle), fleet.bundles.get(&one.bundle)) else {
-            continue;
-        };
-        let pair = fleet.goal(bundle, known.number).or_else(|| fleet.assigned(bundle, known.number));
-        let table = pair.and_then(|pair| hub.bodies.variables(&pair.variables));
-        let layers = layers(&common, item, &index);
-        for name in bound_names(item, table.as_deref()) {
-            out.push(origin(&one.bundle, &name, layers.resolve_all(&name, &facts)));
-        }
-    }
-    out
 }
 
 /// The variables that a bundle declares, with `cluster` expanded to the keys that its objects use.

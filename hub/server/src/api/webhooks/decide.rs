@@ -4,8 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use hyper::HeaderMap;
-use hyper::StatusCode;
+use hyper::{HeaderMap, StatusCode};
 use serde_json::json;
 use zeroize::Zeroizing;
 
@@ -28,7 +27,7 @@ pub(super) struct Candidate {
 
 /// The result of a webhook; also a metric label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Outcome {
+pub(super) enum Outcome {
     /// A fetch was triggered.
     Triggered,
     Ping,
@@ -65,8 +64,7 @@ impl Outcome {
     }
 
     /// The value used in responses and metrics.
-    #[must_use]
-    pub fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::Triggered => "poked",
             Self::Ping => "ping",
@@ -165,16 +163,16 @@ mod tests {
 
     use super::*;
 
-    fn candidates(name: &str, url: &str, reference: &str, secret: &str) -> Candidate {
+    fn candidate(name: &str, url: &str, reference: &str, secret: &str) -> Candidate {
         let secrets = vec![secret.to_owned().into()];
         Candidate { name: name.into(), url: url.into(), reference: reference.into(), secrets }
     }
 
     fn sources() -> Vec<Candidate> {
         vec![
-            candidates("main", "https://git.example.com/acme/fleet.git", "main", "root"),
-            candidates("next", "git@git.example.com:acme/fleet.git", "next", "root"),
-            candidates("team", "https://git.example.com/acme/fleet", "main", "team"),
+            candidate("main", "https://git.example.com/acme/fleet.git", "main", "root"),
+            candidate("next", "git@git.example.com:acme/fleet.git", "next", "root"),
+            candidate("team", "https://git.example.com/acme/fleet", "main", "team"),
         ]
     }
 

@@ -13,29 +13,29 @@ use tracing::{debug, error, warn};
 use super::decide::{Candidate, Outcome, Reply, decide};
 use super::secret;
 use super::verify::Provider;
-use crate::app::Hub;
-use crate::sources::Trigger;
+use crate::replicas::Replicas;
+use crate::sources::{Trigger, Triggers};
 
 /// Limits concurrent verifications: each one hashes the whole body once per secret.
 static VERIFICATIONS: Semaphore = Semaphore::const_new(limits::HOOKS_DECIDED_AT_ONCE_MAX);
 
 /// Verifies a webhook and triggers the matching sources. `memory` is the permit for a large body.
 pub(super) async fn handle(
-    hub: &Hub,
+    triggers: &Triggers,
     provider: Provider,
     headers: HeaderMap,
     body: Bytes,
     memory: Option<OwnedSemaphorePermit>,
 ) -> Reply {
-    let trigger = hub.triggers.all();
+    let triggers = triggers.all();
     // The semaphore is never closed.
     let permit = VERIFICATIONS.acquire().await.ok();
     let decided = spawn_blocking(move || {
         // The blocking task holds the permits, because it outlives a closed connection.
-        let _held = (memory, permit);
-        let candidate: Vec<Candidate> = trigger.iter().map(|one| candidate(one)).collect();
-        let reply = decide(provider, &headers, &body, &candidate);
-        trigger.iter().filter(|one| reply.sources.contains(&one.name)).for_each(|one| one.fire());
+        let _permits = (memory, permit);
+        let candidates: Vec<Candidate> = triggers.iter().map(|one| candidate(one)).collect();
+        let reply = decide(provider, &headers, &body, &candidates);
+        triggers.iter().filter(|one| reply.sources.contains(&one.name)).for_each(|one| one.fire());
         reply
     });
     decided.await.unwrap_or_else(|_| {
@@ -45,11 +45,11 @@ pub(super) async fn handle(
 }
 
 /// Forwards a webhook unchanged to the leader, which verifies it.
-pub(super) async fn forward(hub: &Hub, provider: Provider, headers: &HeaderMap, body: Bytes) -> Reply {
+pub(super) async fn forward(replicas: &Replicas, provider: Provider, headers: &HeaderMap, body: Bytes) -> Reply {
     let text = |name: &HeaderName| Some((name.to_string(), headers.get(name)?.to_str().ok()?.to_owned()));
     let headers = headers.keys().filter_map(text).collect();
     let request = HookRequest { provider: provider.name().to_owned(), headers, body };
-    let response = hub.replicas.forward_webhook(request).await;
+    let response = replicas.forward_webhook(request).await;
     response.as_ref().ok().and_then(read).unwrap_or_else(|| {
         debug!(
             reason = response.err().map(|status| status.message().to_owned()),
@@ -61,7 +61,7 @@ pub(super) async fn forward(hub: &Hub, provider: Provider, headers: &HeaderMap, 
 }
 
 /// Handles a webhook that another replica forwarded.
-pub async fn handle_forwarded(hub: &Hub, request: HookRequest) -> Result<HookResponse, Status> {
+pub(crate) async fn handle_forwarded(triggers: &Triggers, request: HookRequest) -> Result<HookResponse, Status> {
     let bad = |what: &str| Status::invalid_argument(format!("forwarded webhook has {what}"));
     let provider = Provider::of(&request.provider).ok_or_else(|| bad("an unknown provider"))?;
     let header = |(name, value): (&String, &String)| {
@@ -69,7 +69,7 @@ pub async fn handle_forwarded(hub: &Hub, request: HookRequest) -> Result<HookRes
     };
     let headers: Option<HeaderMap> = request.headers.iter().map(header).collect();
     let headers = headers.ok_or_else(|| bad("invalid headers"))?;
-    let Reply { status, outcome, sources, message } = handle(hub, provider, headers, request.body, None).await;
+    let Reply { status, outcome, sources, message } = handle(triggers, provider, headers, request.body, None).await;
     Ok(HookResponse { status: u32::from(status.as_u16()), outcome: outcome.name().to_owned(), sources, message })
 }
 

@@ -33,60 +33,71 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tracing::{debug, info, warn};
 
-use crate::app::Hub;
+use crate::args::TlsFiles;
+use crate::metrics::Metrics;
 use crate::rate_limit::RateLimiter;
-use decide::Reply;
-use verify::Signature;
+use crate::replicas::Replicas;
+use crate::runtime::StopSignal;
+use crate::sources::Triggers;
 
-pub use decide::Outcome;
-pub use dispatch::handle_forwarded;
-pub use tls::TlsFiles;
-pub use verify::Provider;
+use decide::{Outcome, Reply};
+use verify::{Provider, Signature};
+
+pub(super) use dispatch::handle_forwarded;
 
 /// The path prefix before the provider's name.
 const PREFIX: &str = "/hooks/";
 
-struct WebhookServer {
-    hub: Arc<Hub>,
+pub(crate) struct WebhookServer {
+    triggers: Arc<Triggers>,
+    replicas: Replicas,
+    metrics: Arc<Metrics>,
+    stop: StopSignal,
     rate: RateLimiter,
     /// Limits how many large bodies are in memory.
     large: Arc<Semaphore>,
     tls: Option<TlsAcceptor>,
 }
 
-/// Serves webhooks until the hub stops, and returns the bound address. Without `tls` it serves plain HTTP, for use
-/// behind a proxy.
-pub async fn serve(hub: Arc<Hub>, address: SocketAddr, tls: Option<TlsFiles>) -> anyhow::Result<SocketAddr> {
-    let listener = TcpListener::bind(address).await.with_context(|| format!("serve webhooks on {address}"))?;
-    let bound = listener.local_addr()?;
-    let tls = match tls {
-        Some(files) => {
-            let certificate = spawn_blocking(move || tls::ReloadingCertificate::load(files))
-                .await
-                .context("read a certificate")??;
-            let config = certificate.config()?;
-            let mut stop = hub.stop.clone();
-            tokio::spawn(async move {
-                tokio::select! {
-                    () = certificate.keep_current() => {}
-                    _ = stop.wait_for(|stop| *stop) => {}
-                }
-            });
-            Some(TlsAcceptor::from(config))
-        }
-        None => None,
-    };
-    info!(address = %bound, tls = tls.is_some(), "serving webhooks");
-    let rate = RateLimiter::new(limits::HOOKS_PER_SEC_MAX, Instant::now());
-    let large = Arc::new(Semaphore::new(limits::HOOKS_LARGE_MAX));
-    let server = WebhookServer { hub, rate, large, tls };
-    tokio::spawn(accept(Arc::new(server), listener));
-    Ok(bound)
+impl WebhookServer {
+    pub(crate) fn new(triggers: Arc<Triggers>, replicas: Replicas, metrics: Arc<Metrics>, stop: StopSignal) -> Self {
+        let rate = RateLimiter::new(limits::HOOKS_PER_SEC_MAX, Instant::now());
+        let large = Arc::new(Semaphore::new(limits::HOOKS_LARGE_MAX));
+        let tls = None;
+        Self { triggers, replicas, metrics, stop, rate, large, tls }
+    }
+
+    /// Serves webhooks until the hub stops, and returns the bound address. Without `tls` it serves plain HTTP, for use
+    /// behind a proxy.
+    pub(crate) async fn serve(mut self, address: SocketAddr, tls: Option<TlsFiles>) -> anyhow::Result<SocketAddr> {
+        let listener = TcpListener::bind(address).await.with_context(|| format!("serve webhooks on {address}"))?;
+        let bound = listener.local_addr()?;
+        self.tls = match tls {
+            Some(files) => {
+                let certificate = spawn_blocking(move || tls::ReloadingCertificate::load(files))
+                    .await
+                    .context("read a certificate")??;
+                let config = certificate.config()?;
+                let mut stop = self.stop.clone();
+                tokio::spawn(async move {
+                    tokio::select! {
+                        () = certificate.keep_current() => {}
+                        _ = stop.wait_for(|stop| *stop) => {}
+                    }
+                });
+                Some(TlsAcceptor::from(config))
+            }
+            None => None,
+        };
+        info!(address = %bound, tls = self.tls.is_some(), "serving webhooks");
+        tokio::spawn(accept(Arc::new(self), listener));
+        Ok(bound)
+    }
 }
 
 async fn accept(server: Arc<WebhookServer>, listener: TcpListener) {
     let permits = Arc::new(Semaphore::new(limits::HOOK_CONNECTIONS_MAX));
-    let mut stop = server.hub.stop.clone();
+    let mut stop = server.stop.clone();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -129,7 +140,7 @@ async fn connection(server: Arc<WebhookServer>, socket: TcpStream) {
 async fn http(server: Arc<WebhookServer>, stream: impl AsyncRead + AsyncWrite + Unpin) {
     let service = service_fn(move |request| {
         let server = Arc::clone(&server);
-        async move { Ok::<_, Infallible>(respond(&server.reply(request).await)) }
+        async move { Ok::<_, Infallible>(respond(&server.handle(request).await)) }
     });
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())
@@ -159,7 +170,7 @@ fn respond(reply: &Reply) -> Response<Full<Bytes>> {
 }
 
 impl WebhookServer {
-    async fn reply(&self, request: Request<Incoming>) -> Reply {
+    async fn handle(&self, request: Request<Incoming>) -> Reply {
         let provider = request.uri().path().strip_prefix(PREFIX).and_then(Provider::of);
         let reply = match provider {
             Some(provider) => self.hook(provider, request).await.unwrap_or_else(|refusal| refusal),
@@ -174,7 +185,7 @@ impl WebhookServer {
     }
 
     fn count(&self, provider: Option<Provider>, outcome: Outcome) {
-        self.hub.metrics.hook(provider.map_or("none", Provider::name), outcome.name());
+        self.metrics.hook(provider.map_or("none", Provider::name), outcome.name());
     }
 
     /// `Err` is the response to a request that was rejected before verification.
@@ -199,14 +210,14 @@ impl WebhookServer {
         }
         let (head, body) = request.into_parts();
         let limit = Duration::from_secs(limits::HOOK_BODY_SECS_MAX);
-        let (body, permits) = timeout(limit, self.read(body)).await.map_err(|_| {
+        let (body, memory) = timeout(limit, self.read(body)).await.map_err(|_| {
             let message = format!("the body did not arrive within {} seconds", limits::HOOK_BODY_SECS_MAX);
             Reply::new(StatusCode::REQUEST_TIMEOUT, Outcome::TooSlow, message)
         })??;
-        if self.hub.replicas.leads() {
-            return Ok(dispatch::handle(&self.hub, provider, head.headers, body.freeze(), permits).await);
+        if self.replicas.is_leader() {
+            return Ok(dispatch::handle(&self.triggers, provider, head.headers, body.freeze(), memory).await);
         }
-        Ok(dispatch::forward(&self.hub, provider, &head.headers, body.freeze()).await)
+        Ok(dispatch::forward(&self.replicas, provider, &head.headers, body.freeze()).await)
     }
 
     /// Reads the body. A large one comes with its memory permit.
@@ -218,7 +229,7 @@ impl WebhookServer {
         if body.size_hint().lower() > limits::HOOK_BYTES_MAX as u64 {
             return Err(too_large());
         }
-        let (mut read, mut permits) = (BytesMut::new(), None);
+        let (mut read, mut memory) = (BytesMut::new(), None);
         while let Some(frame) = body.frame().await {
             let frame =
                 frame.map_err(|_| Reply::new(StatusCode::BAD_REQUEST, Outcome::Invalid, "the body is truncated"))?;
@@ -227,14 +238,14 @@ impl WebhookServer {
                 return Err(too_large());
             }
             read.extend_from_slice(data);
-            if read.len() > limits::HOOK_SMALL_BYTES_MAX && permits.is_none() {
-                permits = Some(Arc::clone(&self.large).try_acquire_owned().map_err(|_| {
+            if read.len() > limits::HOOK_SMALL_BYTES_MAX && memory.is_none() {
+                memory = Some(Arc::clone(&self.large).try_acquire_owned().map_err(|_| {
                     let message = "too many large webhooks are in progress; try again";
                     Reply::new(StatusCode::SERVICE_UNAVAILABLE, Outcome::TooMany, message)
                 })?);
             }
         }
-        Ok((read, permits))
+        Ok((read, memory))
     }
 }
 

@@ -1,10 +1,11 @@
 //! Serves the webhook listener's TLS certificate from files, and reloads it when they change.
 
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
+use parking_lot::RwLock;
 use proto_model::limits;
 use rustls::crypto::aws_lc_rs;
 use rustls::server::{ClientHello, ResolvesServerCert, ServerConfig};
@@ -13,11 +14,7 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tracing::{info, warn};
 
-#[derive(Clone, Debug)]
-pub struct TlsFiles {
-    pub certificate: PathBuf,
-    pub key: PathBuf,
-}
+use crate::args::TlsFiles;
 
 #[derive(Debug)]
 pub(super) struct ReloadingCertificate {
@@ -57,7 +54,7 @@ impl ReloadingCertificate {
     }
 
     fn replace(&self, read: CertifiedKey) {
-        let mut key = self.key.write().unwrap_or_else(PoisonError::into_inner);
+        let mut key = self.key.write();
         if key.cert != read.cert {
             *key = Arc::new(read);
             info!(certificate = %self.files.certificate.display(), "reloaded the webhook certificate");
@@ -67,7 +64,7 @@ impl ReloadingCertificate {
 
 impl ResolvesServerCert for ReloadingCertificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.key.read().unwrap_or_else(PoisonError::into_inner)))
+        Some(Arc::clone(&self.key.read()))
     }
 }
 

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 const SIGNING_TOKEN: &str = "whsec_";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Provider {
+pub(super) enum Provider {
     Github,
     Gitlab,
     /// Gitea and Forgejo.
@@ -23,8 +23,7 @@ impl Provider {
     }
 
     /// The value used in the URL path and in metrics.
-    #[must_use]
-    pub fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::Github => "github",
             Self::Gitlab => "gitlab",

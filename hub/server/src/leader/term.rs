@@ -1,0 +1,285 @@
+//! Runs one term as leader: queues commands, reports and published commits, and proposes one log entry at a time.
+//!
+//! `hub_core::leader::proposals` decides what goes into each entry.
+//!
+//! **Invariant:** a term starts from nothing but Fleet and the reports of this replica's own spokes, because other
+//! replicas may have led since the last one.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hub_core::leader::proposals::{Next, Waiting};
+use hub_core::state::Fleet;
+use hub_core::state::command::{Command, Entry};
+use hub_raft::{Leader as Role, ProposeError};
+use proto_model::{Report, limits};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tracing::{error, info, warn};
+
+use super::handle::LeaderRequest;
+use super::monitor::{self, RolloutMonitor};
+use super::publisher::{MissingRenderings, Publisher};
+use super::{CommandError, CommandOutput, End, LeaderLoop, Responder};
+use crate::runtime::{panicked, unix_millis};
+use crate::storage::state_machine::{FleetState, Outcome};
+
+/// The index of an applied entry, and the results for operators by request id.
+type Settled = (u64, Vec<(String, String)>);
+
+/// Everything that is discarded when leadership ends.
+pub(super) struct LeaderTerm<'a> {
+    shared: &'a mut LeaderLoop,
+    queue: Waiting,
+    /// The caller of each queued command, in queue order; `None` for the publisher's commands.
+    responders: VecDeque<Option<Responder>>,
+    publisher: Publisher,
+    monitor: RolloutMonitor,
+    /// When the oldest report that has not been proposed arrived.
+    oldest_report: Option<Instant>,
+    /// How long the loop may sleep before a timer is due.
+    next_tick: Duration,
+}
+
+impl<'a> LeaderTerm<'a> {
+    pub(super) fn begin(shared: &'a mut LeaderLoop) -> Self {
+        let LeaderLoop { bodies, status, metrics, guard, missing, .. } = &*shared;
+        missing.send_replace(MissingRenderings::new());
+        let publisher =
+            Publisher::new(Arc::clone(bodies), Arc::clone(status), Arc::clone(metrics), guard.clone(), missing.clone());
+        let mut term = Self {
+            shared,
+            queue: Waiting::new(),
+            responders: VecDeque::new(),
+            publisher,
+            monitor: RolloutMonitor::default(),
+            oldest_report: None,
+            next_tick: Duration::ZERO,
+        };
+        term.requeue_reports();
+        term.shared.terms_started += 1;
+        term.shared.metrics.leads.set(1);
+        info!("became leader");
+        // This starts the source pollers.
+        term.shared.terms.send_replace(Some(term.shared.terms_started));
+        term
+    }
+
+    /// Leads until the role changes, and then fails the commands that are still queued.
+    pub(super) async fn run(mut self) -> End {
+        std::mem::take(&mut self.shared.carried).into_iter().for_each(|request| self.enqueue(request));
+        let end = self.serve().await;
+        self.shared.terms.send_replace(None);
+        self.shared.metrics.clear_leader_metrics();
+        info!("lost leadership");
+        respond_all(self.responders.into(), &Err(CommandError::NoLeader));
+        end
+    }
+
+    async fn serve(&mut self) -> End {
+        let mut replan = tokio::time::interval(Duration::from_secs(limits::PLAN_AGAIN_SECS));
+        loop {
+            // Finish queued work first; new events are taken in between entries.
+            match self.step().await {
+                Ok(true) => {}
+                Ok(false) => {
+                    let next_tick = self.next_tick;
+                    tokio::select! {
+                        request = self.shared.requests.recv() => match request {
+                            Some(request) => self.enqueue(request),
+                            None => return End::Failed("the hub is stopping".into()),
+                        },
+                        () = self.shared.reports.queued() => {}
+                        () = tokio::time::sleep(next_tick) => {}
+                        () = lost_leadership(&mut self.shared.role) => return End::RoleChanged,
+                        _ = replan.tick() => {
+                            self.queue.plan_all();
+                            self.publisher.retry();
+                        }
+                    }
+                }
+                Err(end) => return end,
+            }
+            while let Ok(request) = self.shared.requests.try_recv() {
+                self.enqueue(request);
+            }
+            self.take_reports();
+        }
+    }
+
+    /// Samples the planner inputs, handles timers, and sets `next_tick`.
+    fn tick(&mut self, fleet: &Fleet) {
+        let mono_millis = u64::try_from(self.shared.start.elapsed().as_millis()).unwrap_or(u64::MAX / 2);
+        let handles = (&*self.shared.status, &self.shared.replicas, &*self.shared.bodies);
+        let has_rollouts = self.monitor.sample(fleet, &mut self.queue, handles, mono_millis);
+        let due_millis = self.queue.mind_clocks(fleet, unix_millis(), mono_millis).unwrap_or(u64::MAX);
+        // Cap the wait, because the wall clock may be changed in the meantime.
+        let max_wait = if has_rollouts { monitor::INTERVAL } else { Duration::from_secs(limits::PLAN_AGAIN_SECS) };
+        self.next_tick = max_wait.min(Duration::from_millis(due_millis));
+        self.shared.status.set_planner_inputs(self.queue.around());
+        self.shared.metrics.rollouts(fleet);
+        self.shared.metrics.impaired.set(i64::from(has_rollouts && self.queue.around().heard.is_impaired));
+    }
+
+    fn enqueue(&mut self, request: LeaderRequest) {
+        match request {
+            LeaderRequest::Command(command, responder) => self.push(command, Some(responder)),
+            LeaderRequest::Operate(act, responder) => {
+                if self.queue.operate(act) {
+                    self.responders.push_back(Some(responder));
+                } else {
+                    let _ = responder.send(Err(CommandError::Busy));
+                }
+            }
+            LeaderRequest::Publish(prepared) => self.publisher.prepared(prepared),
+            LeaderRequest::Forget(source) => self.publisher.forget(&source),
+            LeaderRequest::StopPlanning => {
+                self.shared.metrics.planning_stopped.set(1);
+                self.queue.stop_planning();
+            }
+        }
+    }
+
+    fn take_reports(&mut self) {
+        for ((cluster, _), one) in self.shared.reports.take() {
+            self.oldest_report = Some(self.oldest_report.map_or(one.since, |oldest| oldest.min(one.since)));
+            self.queue.report(cluster, one.session, one.report);
+        }
+    }
+
+    fn push(&mut self, command: Command, responder: Option<Responder>) {
+        self.queue.push(command);
+        self.responders.push_back(responder);
+    }
+
+    /// Proposes the next entry. Returns whether there was one.
+    async fn step(&mut self) -> Result<bool, End> {
+        let state = FleetState::of(&self.shared.applied.borrow_and_update());
+        if let Some(commands) = self.publisher.next(&state).await.map_err(End::Failed)? {
+            for command in commands {
+                self.push(command, None);
+            }
+        }
+        self.tick(state.fleet());
+        if self.queue.is_empty() {
+            return Ok(false);
+        }
+        let Some(next) = self.plan_entry(state).await.map_err(End::Failed)? else {
+            self.oldest_report = None;
+            return Ok(false);
+        };
+        for complaint in &next.complaints {
+            error!(%complaint, "invalid moves were dropped from a log entry; this is a bug in drover-hub");
+        }
+        if next.entry.commands.is_empty() {
+            return Ok(false);
+        }
+        self.propose(next.entry).await?;
+        Ok(true)
+    }
+
+    /// Runs on the blocking pool, because planning may read many bodies from disk.
+    async fn plan_entry(&mut self, state: FleetState) -> Result<Option<Next>, String> {
+        let mut queue = std::mem::take(&mut self.queue);
+        let (status, guard) = (Arc::clone(&self.shared.status), self.shared.guard.clone());
+        let work = spawn_blocking(move || {
+            let next = queue.next(state.fleet(), &*status, &guard, unix_millis());
+            (queue, next)
+        });
+        let (queue, next) = work.await.map_err(|_| panicked("planning"))?;
+        self.queue = queue;
+        Ok(next)
+    }
+
+    /// Requeues the stored reports, because spokes report only on change.
+    fn requeue_reports(&mut self) {
+        for (cluster, session, report) in self.shared.status.reports() {
+            self.queue.report(cluster, session, Report::clone(&report));
+        }
+    }
+
+    async fn propose(&mut self, entry: Entry) -> Result<(), End> {
+        let requested = entry.commands.iter().filter(|command| !command.is_the_leaders()).count();
+        let responders: Vec<Option<Responder>> =
+            self.responders.drain(..requested.min(self.responders.len())).collect();
+        let observes = entry.commands.iter().any(|one| matches!(one, Command::Observe(_)));
+        let (start, bytes) = (Instant::now(), entry.encode());
+        self.shared.metrics.entries.inc();
+        self.shared.metrics.entry_bytes.inc_by(bytes.len() as u64);
+        let proposed = tokio::select! {
+            proposed = async {
+                // A majority must have the bodies before the entry that references them is proposed.
+                self.shared.replicas.replicate_new(&self.shared.bodies).await;
+                self.shared.raft.propose(bytes).await
+            } => proposed,
+            () = lost_leadership(&mut self.shared.role) => Err(ProposeError::NotLeader { leader: None }),
+        };
+        self.shared.metrics.propose.observe(start.elapsed().as_secs_f64());
+        if let Some(at) = self.oldest_report.take_if(|_| observes) {
+            self.shared.metrics.report_lag.observe(at.elapsed().as_secs_f64());
+        }
+        let result = match proposed {
+            Ok(proposed) => self.outcome(&entry, proposed.index, &proposed.answer),
+            Err(ProposeError::Stopped { reason }) => {
+                respond_all(responders, &Err(CommandError::Stopped));
+                return Err(End::Failed(format!("the Raft log stopped: {reason}")));
+            }
+            Err(ProposeError::NotLeader { .. }) => {
+                respond_all(responders, &Err(CommandError::NoLeader));
+                return Err(End::RoleChanged);
+            }
+            Err(error) => {
+                error!(%error, "cannot propose a log entry");
+                Err(CommandError::Rejected(error.to_string()))
+            }
+        };
+        if result.is_err() && observes {
+            self.requeue_reports();
+        }
+        self.publisher.settled(&entry, result.as_ref().err());
+        respond_all(responders, &result);
+        Ok(())
+    }
+
+    fn outcome(&self, entry: &Entry, index: u64, answer: &[u8]) -> Result<Settled, CommandError> {
+        match Outcome::decode(answer) {
+            Some(Outcome::Done(messages)) => Ok((index, messages)),
+            Some(Outcome::Refused(reason)) => {
+                self.shared.metrics.entries_refused.inc();
+                if !entry.commands.iter().all(has_caller) {
+                    warn!(reason, "the state machine rejected a log entry");
+                }
+                Err(CommandError::Rejected(reason))
+            }
+            Some(Outcome::Stale) => {
+                self.shared.metrics.entries_refused.inc();
+                error!("the state machine rejected a log entry that was computed from a stale state");
+                Err(CommandError::Rejected("the fleet changed while the command was processed; try again".into()))
+            }
+            None => Err(CommandError::Rejected("cannot decode the result of the log entry".into())),
+        }
+    }
+}
+
+async fn lost_leadership(role: &mut watch::Receiver<Role>) {
+    // A closed channel means that the log has stopped, which also ends the term.
+    let _ = role.wait_for(|role| !matches!(role, Role::This { .. })).await;
+}
+
+/// Whether a caller receives the command's rejection, so that it need not be logged.
+fn has_caller(command: &Command) -> bool {
+    use Command::{Attach, Enrol, Left, Operator, Quarantine};
+    matches!(command, Operator(_) | Enrol { .. } | Attach { .. } | Quarantine { .. } | Left { .. })
+}
+
+fn respond_all(responders: Vec<Option<Responder>>, result: &Result<Settled, CommandError>) {
+    for responder in responders.into_iter().flatten() {
+        let output = result.as_ref().map(|(index, messages)| CommandOutput {
+            index: *index,
+            message: messages.first().map(|(_, message)| message.clone()).unwrap_or_default(),
+        });
+        // The caller may have given up.
+        let _ = responder.send(output.map_err(Clone::clone));
+    }
+}

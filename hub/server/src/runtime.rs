@@ -1,0 +1,31 @@
+//! Helpers for background tasks: the stop signal, the wall clock and timers.
+
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use tokio::sync::watch;
+
+/// Becomes true when the hub stops.
+pub(crate) type StopSignal = watch::Receiver<bool>;
+
+/// Resolves when the hub stops, or when the signal's sender is dropped.
+pub(crate) async fn stopping(stop: &mut StopSignal) {
+    let _ = stop.wait_for(|stop| *stop).await;
+}
+
+pub(crate) fn unix_millis() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Sleeps until `deadline`, or forever if there is none.
+pub(crate) async fn sleep_until_some(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline.into()).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// The error message for a blocking task that panicked.
+pub(crate) fn panicked(task: &str) -> String {
+    format!("{task} panicked; this is a bug in drover-hub, see the log for details")
+}

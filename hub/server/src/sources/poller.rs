@@ -1,0 +1,283 @@
+//! Polls one source: fetches it when due, holds rewinds for approval, and submits each rendered commit to the leader.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hub_core::desired::RenderInput;
+use hub_core::state::command::Command;
+use hub_git::{Fetcher, Schedule};
+use tracing::{info, warn};
+
+use super::prepare::Preparer;
+use super::{SourceConfig, SourceService};
+use crate::ROOT_SOURCE;
+use crate::leader::{PreparedCommit, RenderRequest};
+use crate::rate_limit::jitter_millis;
+use crate::runtime::{sleep_until_some, unix_millis};
+use crate::storage::state_machine;
+
+struct Poller {
+    service: Arc<SourceService>,
+    spec: SourceConfig,
+    fetcher: Fetcher,
+    preparer: Preparer,
+    /// The commit last submitted to the leader.
+    submitted: Option<String>,
+}
+
+/// Why the poller woke up.
+enum Wakeup {
+    Poll,
+    /// The leader needs additional renderings of the current commit.
+    RenderMore(RenderRequest),
+    /// Failed renderings are due for a retry.
+    Retry,
+    /// Slow renderings have finished.
+    LateResults,
+}
+
+/// Polls a source until the hub stops.
+pub(super) async fn follow(service: Arc<SourceService>, spec: SourceConfig, fetcher: Fetcher) {
+    let place = hub_git::place(&spec.url);
+    let preparer = Preparer::new(Arc::clone(&service), spec.clone(), spec.mirror());
+    let (mut stop, mut applied, mut missing) =
+        (service.stop.clone(), service.log.subscribe(), service.leader.missing());
+    let trigger = service.triggers.register(&spec);
+    let mut schedule = Schedule::new(place);
+    if let Some(poll) = spec.poll {
+        schedule = schedule.polled_every(u64::try_from(poll.as_millis()).unwrap_or(u64::MAX));
+    }
+    let mut poller = Poller { service, spec, fetcher, preparer, submitted: None };
+    let start = Instant::now();
+    let millis = || u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let (mut last_approved, name) = (None, poller.spec.name.clone());
+    loop {
+        let submitted = poller.submitted.clone();
+        let wait = Duration::from_millis(schedule.next_millis().saturating_sub(millis()));
+        let wakeup = tokio::select! {
+            _ = stop.wait_for(|stop| *stop) => return,
+            () = tokio::time::sleep(wait) => Wakeup::Poll,
+            () = sleep_until_some(poller.preparer.due()) => Wakeup::Retry,
+            () = poller.preparer.wait_for_results() => Wakeup::LateResults,
+            () = trigger.fired() => {
+                schedule.hooked();
+                // Webhook fetches are rate-limited, so one may not be due yet.
+                continue;
+            }
+            Ok(()) = missing.changed() => {
+                Wakeup::RenderMore(missing.borrow_and_update().get(&name).cloned().unwrap_or_default())
+            }
+            // Fetch once per approval; if that fails, the schedule decides when to retry.
+            Ok(now) = applied.wait_for(|now| {
+                approved(state_machine::fleet(now), &name, submitted.as_deref()).is_some_and(|commit| last_approved.as_deref() != Some(commit))
+            }) => {
+                last_approved = approved(state_machine::fleet(&now), &name, submitted.as_deref()).map(str::to_owned);
+                schedule.poke();
+                Wakeup::Poll
+            }
+        };
+        let jitter = jitter_millis(1 << 20) as f64 / f64::from(1 << 20);
+        match wakeup {
+            Wakeup::Poll => {}
+            Wakeup::RenderMore(_) | Wakeup::Retry | Wakeup::LateResults => {
+                let submitted = match wakeup {
+                    // Ignore requests for a different commit.
+                    Wakeup::RenderMore(more) if more.inputs.is_empty() || !poller.preparer.is_at(&more.commit) => {
+                        continue;
+                    }
+                    Wakeup::RenderMore(more) => poller.submit_more(&more.inputs).await,
+                    Wakeup::LateResults => poller.submit_more(&[]).await,
+                    _ => poller.retry().await,
+                };
+                if let Err(reason) = submitted {
+                    // The next poll submits the whole commit again.
+                    schedule.failed(millis(), &reason, jitter);
+                }
+                continue;
+            }
+        }
+        let result = tokio::select! {
+            _ = stop.wait_for(|stop| *stop) => return,
+            result = poller.poll() => result,
+        };
+        poller.record_status(result.as_ref().err());
+        match result {
+            Ok(()) => schedule.succeeded(millis(), jitter),
+            Err(reason) => schedule.failed(millis(), &reason, jitter),
+        }
+    }
+}
+
+/// The commit of an approved rewind that has not been submitted yet.
+fn approved<'a>(fleet: &'a hub_core::state::Fleet, source: &str, submitted: Option<&str>) -> Option<&'a str> {
+    let rewind = fleet.sources.get(source)?.rewind.as_ref()?;
+    let is_pending = rewind.approved && submitted != Some(&rewind.commit);
+    is_pending.then_some(rewind.commit.as_str())
+}
+
+impl Poller {
+    async fn poll(&mut self) -> Result<(), String> {
+        let state = self.service.log.state();
+        let accepted = state
+            .fleet()
+            .sources
+            .get(&self.spec.name)
+            .and_then(|source| source.head.as_ref())
+            .map(|head| head.commit.clone());
+        match self.fetch(accepted.clone()).await {
+            Ok(fetched) => {
+                self.service.metrics.fetches.inc();
+                let result = self.on_fetched(fetched.commit, accepted.clone()).await;
+                if result.is_err() {
+                    self.submit_accepted(accepted).await;
+                }
+                result
+            }
+            Err(reason) => {
+                self.service.metrics.fetches_failed.inc();
+                self.submit_accepted(accepted).await;
+                Err(reason)
+            }
+        }
+    }
+
+    async fn fetch(&self, accepted: Option<String>) -> Result<hub_git::Fetched, String> {
+        let source = hub_git::Source {
+            url: self.spec.url.clone(),
+            reference: self.spec.reference.clone(),
+            dir: self.preparer.mirror().to_path_buf(),
+            credentials: self.spec.credentials()?,
+            signers: self.spec.signers.clone(),
+            accepted,
+        };
+        // The root bypasses the limiter, so that hanging sources cannot block the commit that fixes them.
+        let _permit = match self.spec.name == ROOT_SOURCE {
+            true => None,
+            false => self.service.fetches.acquire(&hub_git::host(&self.spec.url)).await,
+        };
+        let fetched = self.fetcher.fetch(&source).await;
+        // A mirror error is a fault of this machine, and another replica may be able to take over.
+        self.service.bodies.record_disk_write("mirrors", !matches!(fetched, Err(hub_git::FetchError::Mirror { .. })));
+        fetched.map_err(|error| error.to_string())
+    }
+
+    async fn on_fetched(&mut self, commit: String, accepted: Option<String>) -> Result<(), String> {
+        if accepted.as_ref() == Some(&commit) {
+            self.clear_rewind(&commit).await?;
+        }
+        if self.submitted.as_ref() == Some(&commit) {
+            return Ok(());
+        }
+        info!(source = self.spec.name, %commit, "fetched a new commit");
+        if let Some(accepted) = accepted.filter(|accepted| *accepted != commit) {
+            let rewind = self.rewind(&accepted, &commit).await?;
+            if let Some(reason) = rewind.filter(|_| !self.is_approved(&commit)) {
+                if !self.spec.follows_rewinds {
+                    return self.hold(commit, accepted, &reason).await;
+                }
+                warn!(source = self.spec.name, %commit, %accepted, reason, "the source's history was rewritten; following it because of onRewind");
+            }
+        }
+        self.submit(commit).await
+    }
+
+    /// Why a commit counts as a rewind, if it does. Unknown ancestry counts too, so that it is neither accepted
+    /// silently nor blocked without a way to approve it.
+    async fn rewind(&self, accepted: &str, commit: &str) -> Result<Option<String>, String> {
+        match hub_git::is_descendant(self.preparer.mirror(), accepted, commit).await {
+            Ok(true) => Ok(None),
+            Ok(false) => Ok(Some(format!("{commit} does not descend from {accepted}"))),
+            Err(unknown @ hub_git::ReadError::HistoryTooLong { .. }) => Ok(Some(unknown.to_string())),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// Clears a pending rewind when the source returns to the accepted commit.
+    async fn clear_rewind(&self, commit: &str) -> Result<(), String> {
+        let state = self.service.log.state();
+        if state.fleet().sources.get(&self.spec.name).is_none_or(|source| source.rewind.is_none()) {
+            return Ok(());
+        }
+        info!(source = self.spec.name, %commit, "the source is back at the accepted commit");
+        let command = Command::Rewind { source: self.spec.name.clone(), commit: commit.to_owned() };
+        self.service.leader.command(command).await.map(drop).map_err(|error| error.to_string())
+    }
+
+    fn is_approved(&self, commit: &str) -> bool {
+        approved(self.service.log.state().fleet(), &self.spec.name, self.submitted.as_deref()) == Some(commit)
+    }
+
+    /// Records a rewind, which then waits for an operator's approval.
+    async fn hold(&mut self, commit: String, accepted: String, reason: &str) -> Result<(), String> {
+        let state = self.service.log.state();
+        let known = state.fleet().sources.get(&self.spec.name);
+        let rewind = known.and_then(|source| source.rewind.as_ref());
+        if rewind.is_none_or(|rewind| rewind.commit != commit) {
+            warn!(source = self.spec.name, %commit, %accepted, reason, "the source's history was rewritten; holding the new commit for approval");
+            let command = Command::Rewind { source: self.spec.name.clone(), commit };
+            self.service.leader.command(command).await.map_err(|error| error.to_string())?;
+        }
+        self.submit_accepted(Some(accepted)).await;
+        Ok(())
+    }
+
+    /// Submits the accepted commit if none has been submitted, so that clusters that join still get goals.
+    async fn submit_accepted(&mut self, accepted: Option<String>) {
+        let Some(commit) = accepted.filter(|_| self.submitted.is_none()) else { return };
+        if let Err(reason) = self.submit(commit).await {
+            warn!(source = self.spec.name, reason, "cannot read the accepted commit");
+        }
+    }
+
+    async fn submit(&mut self, commit: String) -> Result<(), String> {
+        let prepared = self.preparer.prepare(&commit).await?;
+        let in_flight = self.preparer.in_flight();
+        info!(source = self.spec.name, %commit, under_way = in_flight, "prepared a commit");
+        self.service.leader.prepared(prepared).await.map_err(|error| error.to_string())?;
+        self.submitted = Some(commit);
+        Ok(())
+    }
+
+    async fn retry(&mut self) -> Result<(), String> {
+        let update = self.preparer.retry_due().await;
+        self.submit_update(update).await
+    }
+
+    /// Renders `missing` for the current commit, and collects renderings that finished late.
+    async fn submit_more(&mut self, missing: &[RenderInput]) -> Result<(), String> {
+        let more = self.preparer.prepare_more(missing).await;
+        self.submit_update(more).await
+    }
+
+    /// Submits an updated version of the current commit.
+    async fn submit_update(&mut self, more: Result<Option<Arc<PreparedCommit>>, String>) -> Result<(), String> {
+        match more {
+            Ok(None) => {}
+            Ok(Some(prepared)) => {
+                let (commit, in_flight) = (&prepared.commit, self.preparer.in_flight());
+                info!(source = self.spec.name, %commit, under_way = in_flight, "rendered more bundles of a commit");
+                // This fails only if the hub is stopping.
+                drop(self.service.leader.prepared(prepared).await);
+            }
+            Err(reason) => {
+                warn!(source = self.spec.name, reason, "cannot render the remaining bundles of the commit");
+                self.submitted = None;
+                return Err(reason);
+            }
+        }
+        Ok(())
+    }
+
+    fn record_status(&self, error: Option<&String>) {
+        if let Some(reason) = error {
+            warn!(source = self.spec.name, reason, "cannot update the source");
+        }
+        self.service.status.update_source(&self.spec.name, |state| match error {
+            Some(reason) => state.error = Some(reason.clone()),
+            None => {
+                state.error = None;
+                state.fetched_unix_millis = Some(unix_millis());
+            }
+        });
+    }
+}

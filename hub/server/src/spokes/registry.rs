@@ -1,0 +1,115 @@
+//! Tracks the sync streams that are open on this replica, at most one per cluster.
+//!
+//! Lock order: the registry's lock is held while the [`StatusStore`] is updated, so that a cluster is shown as
+//! connected exactly while it has a stream. The status store never calls the registry.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_core::state::SessionId;
+use parking_lot::Mutex;
+use proto_model::delta::Hello;
+use tokio::sync::Notify;
+
+use super::diff_requests::DiffRequests;
+use crate::runtime::unix_millis;
+use crate::status::StatusStore;
+
+/// The signals through which other tasks reach an open stream.
+#[derive(Debug)]
+pub(crate) struct StreamHandle {
+    session: SessionId,
+    /// Makes the stream reread Fleet and its diff requests.
+    pub(crate) changed: Notify,
+    /// Ends the stream, because a newer one replaced it.
+    pub(super) displaced: Notify,
+    pub(crate) diffs: DiffRequests,
+    /// The live diff version that the spoke supports.
+    pub(crate) diff_version: u32,
+}
+
+pub(crate) struct SpokeRegistry {
+    status: Arc<StatusStore>,
+    spokes: Mutex<BTreeMap<String, Spoke>>,
+}
+
+#[derive(Default)]
+struct Spoke {
+    stream: Option<Arc<StreamHandle>>,
+    /// The last session in which the spoke sent a message after the Welcome, which proves that it has the token.
+    confirmed: SessionId,
+}
+
+impl SpokeRegistry {
+    pub(super) fn new(status: Arc<StatusStore>) -> Self {
+        Self { status, spokes: Mutex::default() }
+    }
+
+    /// Registers a stream and displaces the previous one. `None` if a newer session is already open.
+    pub(super) fn attach(&self, cluster: &str, session: SessionId, hello: &Hello) -> Option<Arc<StreamHandle>> {
+        let mut spokes = self.spokes.lock();
+        let spoke = spokes.entry(cluster.to_owned()).or_default();
+        if spoke.stream.as_ref().is_some_and(|open| open.session > session) {
+            return None;
+        }
+        let (changed, displaced, diffs) = (Notify::new(), Notify::new(), DiffRequests::default());
+        let stream = Arc::new(StreamHandle { session, changed, displaced, diffs, diff_version: hello.asks });
+        if let Some(old) = spoke.stream.replace(Arc::clone(&stream)) {
+            old.displaced.notify_one();
+        }
+        self.status.open_session(cluster, session, hello);
+        Some(stream)
+    }
+
+    /// Unregisters a stream, unless it has been displaced.
+    pub(super) fn detach(&self, cluster: &str, stream: &Arc<StreamHandle>) {
+        let mut spokes = self.spokes.lock();
+        let Some(spoke) = spokes.get_mut(cluster) else { return };
+        if spoke.stream.take_if(|open| Arc::ptr_eq(open, stream)).is_some() {
+            self.status.update_connection(cluster, |connection| {
+                connection.connected = false;
+                connection.seen_unix_millis = unix_millis();
+            });
+        }
+    }
+
+    /// Drops a cluster that was removed from the fleet, unless its stream is still open.
+    pub(super) fn forget(&self, cluster: &str) {
+        let mut spokes = self.spokes.lock();
+        if spokes.get(cluster).is_some_and(|spoke| spoke.stream.is_none()) {
+            spokes.remove(cluster);
+        }
+        self.status.forget_cluster(cluster);
+    }
+
+    pub(crate) fn stream(&self, cluster: &str) -> Option<Arc<StreamHandle>> {
+        self.spokes.lock().get(cluster)?.stream.clone()
+    }
+
+    pub(super) fn wake(&self, cluster: &str) {
+        if let Some(stream) = self.stream(cluster) {
+            stream.changed.notify_one();
+        }
+    }
+
+    pub(crate) fn wake_all(&self) {
+        let spokes = self.spokes.lock();
+        spokes.values().filter_map(|spoke| spoke.stream.as_ref()).for_each(|stream| stream.changed.notify_one());
+    }
+
+    /// Records that a message arrived in `session`.
+    pub(super) fn confirm(&self, cluster: &str, session: SessionId) {
+        if let Some(spoke) = self.spokes.lock().get_mut(cluster) {
+            spoke.confirmed = spoke.confirmed.max(session);
+        }
+        self.status.mark_seen(cluster);
+    }
+
+    /// The number of the last confirmed session of this incarnation, or 0.
+    pub(super) fn confirmed(&self, cluster: &str, incarnation: u64) -> u64 {
+        match self.spokes.lock().get(cluster).map(|spoke| spoke.confirmed) {
+            Some(last) if last.incarnation == incarnation => last.number,
+            _ => 0,
+        }
+    }
+}
