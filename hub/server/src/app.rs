@@ -38,13 +38,11 @@ use crate::runtime::StopSignal;
 use crate::sources::{self, SourceService};
 use crate::spokes::SpokeServer;
 use crate::status::StatusStore;
-use crate::storage::body_cache::BodyCache;
-use crate::storage::data_dir::{Dir, write_durably};
-use crate::storage::gc;
-use crate::storage::state_machine::{LogReader, Raft, Replicated};
+use crate::storage::{BodyCache, Dir, LogReader, Raft, Replicated, gc, write_durably};
 use crate::tls::{self, Acceptor, Certificate};
 
 /// The handles from which the services are built. Each service receives only the ones it uses.
+#[derive(Clone)]
 struct Hub {
     identity: Arc<Identity>,
     raft: Raft,
@@ -57,6 +55,7 @@ struct Hub {
 }
 
 /// The services that are used by both a gRPC service and a background task.
+#[derive(Clone)]
 struct Services {
     spokes: Arc<SpokeServer>,
     sources: Arc<SourceService>,
@@ -90,27 +89,22 @@ pub struct Running {
 }
 
 impl Running {
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    #[must_use]
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.metrics_address
     }
 
-    #[must_use]
     pub fn hooks_address(&self) -> Option<SocketAddr> {
         self.hooks_address
     }
 
-    #[must_use]
     pub fn hub_id(&self) -> &str {
         &self.hub.identity.hub.hub_id
     }
 
-    #[must_use]
     pub fn metrics(&self) -> &Metrics {
         &self.hub.metrics
     }
@@ -175,37 +169,27 @@ pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> 
     let metrics = Arc::new(Metrics::default());
     let bodies = Arc::new(BodyCache::new(Arc::new(store)));
     let status = Arc::new(StatusStore::new(Arc::clone(&bodies)));
-    let (leader, handle) =
+    let (leader_loop, leader) =
         LeaderLoop::new(raft.clone(), replicas.clone(), Arc::clone(&bodies), Arc::clone(&status), Arc::clone(&metrics));
     let (stop, stopped) = watch::channel(false);
     let identity = Arc::new(identity);
-    let hub = Hub {
-        identity,
-        raft,
-        replicas,
-        bodies,
-        status,
-        leader: handle,
-        metrics: Arc::clone(&metrics),
-        stop: stopped.clone(),
-    };
+    let hub = Hub { identity, raft, replicas, bodies, status, leader, metrics, stop: stopped.clone() };
     let services = hub.services(renderer(&args, &dir));
     let metrics_address = match args.metrics {
-        Some(address) => Some(
-            api::metrics::serve(Arc::clone(&metrics), address, stopped.clone())
-                .await
-                .with_context(|| format!("serve metrics on {address}"))?,
-        ),
+        Some(address) => {
+            let serving = api::metrics::serve(Arc::clone(&hub.metrics), address, stopped.clone());
+            Some(serving.await.with_context(|| format!("serve metrics on {address}"))?)
+        }
         None => None,
     };
     let hooks_address = match args.hooks {
         Some(address) => Some(hub.webhooks(&services).serve(address, args.hooks_tls.clone()).await?),
         None => None,
     };
-    let leader = tokio::spawn(leader.run());
+    let leader = tokio::spawn(leader_loop.run());
     let (tls, renewal) = certificates(&hub.identity)?;
-    let acceptor =
-        Acceptor::new(tls, &hub.identity.hub.hub_id, hub.routes(&services)?, tls::Limits::default(), metrics);
+    let (routes, metrics) = (hub.routes(&services)?, Arc::clone(&hub.metrics));
+    let acceptor = Acceptor::new(tls, &hub.identity.hub.hub_id, routes, tls::Limits::default(), metrics);
     let mut tasks = vec![tokio::spawn(renewal)];
     tasks.extend(hub.spawn_tasks(&services));
     tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
@@ -291,30 +275,15 @@ fn certificates(identity: &Identity) -> anyhow::Result<(Arc<rustls::ServerConfig
 
 impl Hub {
     fn services(&self, renderer: Renderer) -> Services {
-        let Self { identity, replicas, bodies, status, leader, metrics, stop, .. } = self;
-        let rendering = RenderService::new(renderer, replicas.log(), bodies.clone(), metrics.clone(), stop.clone());
-        Services {
-            spokes: Arc::new(SpokeServer::new(
-                identity.clone(),
-                bodies.clone(),
-                status.clone(),
-                replicas.clone(),
-                leader.clone(),
-                metrics.clone(),
-                stop.clone(),
-            )),
-            sources: Arc::new(SourceService::new(
-                Arc::new(rendering),
-                replicas.log(),
-                bodies.clone(),
-                status.clone(),
-                leader.clone(),
-                metrics.clone(),
-                stop.clone(),
-            )),
-            body_sync: BodySync::new(bodies.clone(), replicas.clone(), metrics.clone(), stop.clone()),
-            status_sync: StatusSync::new(status.clone(), replicas.clone(), stop.clone()),
-        }
+        let Self { replicas, bodies, metrics, stop, .. } = self.clone();
+        let rendering = Arc::new(RenderService::new(renderer, replicas.log(), bodies, metrics, stop));
+        let Self { replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
+        let sources = Arc::new(SourceService::new(rendering, replicas.log(), bodies, status, leader, metrics, stop));
+        let Self { identity, replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
+        let spokes = Arc::new(SpokeServer::new(identity, bodies, status, replicas, leader, metrics, stop));
+        let Self { replicas, bodies, status, metrics, stop, .. } = self.clone();
+        let body_sync = BodySync::new(bodies, replicas.clone(), metrics, stop.clone());
+        Services { spokes, sources, body_sync, status_sync: StatusSync::new(status, replicas, stop) }
     }
 
     fn webhooks(&self, services: &Services) -> WebhookServer {
@@ -323,50 +292,30 @@ impl Hub {
 
     /// Starts the tasks that every replica runs, whether or not it is the leader.
     fn spawn_tasks(&self, services: &Services) -> [JoinHandle<()>; 6] {
-        let Self { raft, replicas, bodies, status, leader, metrics, stop, .. } = self;
+        let Self { raft, replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
+        let membership = MembershipManager::new(raft, replicas, status, bodies, leader, metrics, stop);
+        let Self { replicas, bodies, status, metrics, stop, .. } = self.clone();
         let registry = services.spokes.registry();
-        let membership = MembershipManager::new(
-            raft.clone(),
-            replicas.clone(),
-            status.clone(),
-            bodies.clone(),
-            leader.clone(),
-            metrics.clone(),
-            stop.clone(),
-        );
         [
             tokio::spawn(services.spokes.clone().dispatch()),
-            tokio::spawn(gc::run(replicas.log(), bodies.clone(), stop.clone())),
+            tokio::spawn(gc::run(replicas.log(), bodies, stop.clone())),
             tokio::spawn(services.body_sync.clone().run(move || registry.wake_all())),
             tokio::spawn(services.status_sync.clone().run()),
             tokio::spawn(membership.run()),
-            tokio::spawn(consistency::run(replicas.clone(), status.clone(), metrics.clone(), stop.clone())),
+            tokio::spawn(consistency::run(replicas, status, metrics, stop)),
         ]
     }
 
     /// All gRPC services, which share one port.
     fn routes(&self, services: &Services) -> anyhow::Result<Routes> {
-        let Self { identity, replicas, bodies, status, leader, metrics, stop, .. } = self;
-        let diffs = LiveDiffs::new(status.clone(), services.spokes.registry(), replicas.clone());
-        let enroll = Arc::new(EnrollService::new(identity.clone(), replicas.clone(), leader.clone(), metrics.clone()));
-        let control = ControlService::new(
-            identity.clone(),
-            bodies.clone(),
-            status.clone(),
-            replicas.clone(),
-            leader.clone(),
-            diffs.clone(),
-            stop.clone(),
-        );
-        let peer = PeerService::new(
-            replicas.clone(),
-            bodies.clone(),
-            leader.clone(),
-            services.body_sync.clone(),
-            services.status_sync.clone(),
-            diffs,
-            services.sources.triggers(),
-        );
+        let diffs = LiveDiffs::new(self.status.clone(), services.spokes.registry(), self.replicas.clone());
+        let Self { identity, replicas, leader, metrics, .. } = self.clone();
+        let enroll = Arc::new(EnrollService::new(identity, replicas, leader, metrics));
+        let Self { identity, replicas, bodies, status, leader, stop, .. } = self.clone();
+        let control = ControlService::new(identity, bodies, status, replicas, leader, diffs.clone(), stop);
+        let Self { replicas, bodies, leader, .. } = self.clone();
+        let Services { sources, body_sync, status_sync, .. } = services.clone();
+        let peer = PeerService::new(replicas, bodies, leader, body_sync, status_sync, diffs, sources.triggers());
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(proto_wire::DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)

@@ -224,7 +224,6 @@ pub struct TlsFiles {
 }
 
 /// Inserts `run` if the arguments contain no subcommand.
-#[must_use]
 pub fn with_default_command(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = arguments.into_iter().collect();
     let exit_flags = ["-h", "--help", "-V", "--version"];

@@ -10,7 +10,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use prometheus_client::registry::Registry;
+use prometheus_client::registry::{Metric, Registry};
 
 /// The metrics of one replica. Each is described by its help text below.
 #[derive(Debug)]
@@ -49,79 +49,53 @@ pub struct Metrics {
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("drover_hub");
-        let seconds = || Histogram::new(exponential_buckets(0.001, 2.0, 16));
-        macro_rules! metric {
-            ($name:literal, $help:literal, $metric:expr) => {{
-                let metric = $metric;
-                registry.register($name, $help, metric.clone());
-                metric
-            }};
-        }
+        let r = &mut registry;
+
         Self {
-            connections: metric!("connections", "Open TLS connections", Gauge::default()),
-            connections_refused: metric!(
-                "connections_refused",
-                "Connections closed on accept because the connection limit was reached",
-                Counter::default()
-            ),
-            handshakes_failed: metric!(
-                "handshakes_failed",
-                "TLS handshakes that failed or timed out",
-                Counter::default()
-            ),
-            streams: metric!("streams", "Connected spoke streams", Gauge::default()),
-            streams_refused: metric!("streams_refused", "Spoke streams that were refused", Counter::default()),
-            planning_stopped: metric!(
-                "planning_stopped",
-                "1 if planning stopped because a spoke is ahead of the hub, whose data directory is out of date",
-                Gauge::default()
-            ),
-            delta_bytes: metric!(
-                "sync_delta_bytes",
-                "Bytes of deltas, variants and bodies sent to spokes",
-                Counter::default()
-            ),
-            acks: metric!("acks", "Deltas that spokes acknowledged as stored", Counter::default()),
-            reports: metric!("reports", "Status reports received from spokes", Counter::default()),
-            report_lag: metric!("report_lag_seconds", "Time from receiving a report to committing it", seconds()),
-            enrolments: metric!(
-                "enrolments",
-                "Clusters that joined or renewed an expired certificate",
-                Counter::default()
-            ),
-            entries: metric!("entries", "Entries proposed to the Raft log", Counter::default()),
-            entry_bytes: metric!("entry_bytes", "Bytes of entries proposed to the Raft log", Counter::default()),
-            entries_refused: metric!(
-                "entries_refused",
-                "Log entries that the state machine rejected",
-                Counter::default()
-            ),
-            propose: metric!("propose_seconds", "Time from proposing an entry to applying it", seconds()),
-            fetches: metric!("fetches", "Successful Git fetches", Counter::default()),
-            fetches_failed: metric!("fetches_failed", "Failed Git fetches", Counter::default()),
-            hooks: metric!("hooks", "Webhooks received, by provider and outcome", Family::default()),
-            renderings: metric!("renderings", "Renderings performed, excluding cache hits", Counter::default()),
-            defects: metric!("defects", "Errors in the current commit of each source", Family::default()),
-            rollouts: metric!("rollouts", "Rollouts by state; exported only by the leader", Family::default()),
-            impaired: metric!(
-                "impaired",
-                "1 if rollouts are on hold because many clusters disconnected at once, which may be a fault \
-                     at the hub",
-                Gauge::default()
-            ),
-            bodies_missing: metric!("bodies_missing", "Bodies that this replica has yet to fetch", Gauge::default()),
-            applied_index: metric!("applied_index", "Index of the last log entry applied", Gauge::default()),
-            leads: metric!("leads", "1 if this replica is the leader", Gauge::default()),
-            voters: metric!("voters", "Voting replicas", Gauge::default()),
-            recovering: metric!(
-                "recovering",
-                "1 if the hub was restored or recovered and is waiting for `drover hub resume`",
-                Gauge::default()
-            ),
-            diverged: metric!("diverged", "1 if another replica's state differs from this one's", Gauge::default()),
+            connections: metric(r, "connections", "Open TLS connections"),
+            connections_refused: metric(r, "connections_refused", "Connections closed at the connection limit"),
+            handshakes_failed: metric(r, "handshakes_failed", "TLS handshakes that failed or timed out"),
+            streams: metric(r, "streams", "Connected spoke streams"),
+            streams_refused: metric(r, "streams_refused", "Spoke streams that were refused"),
+            planning_stopped: metric(r, "planning_stopped", "1 if a spoke is ahead of the hub, which stops planning"),
+            delta_bytes: metric(r, "sync_delta_bytes", "Bytes of deltas, variants and bodies sent to spokes"),
+            acks: metric(r, "acks", "Deltas that spokes acknowledged as stored"),
+            reports: metric(r, "reports", "Status reports received from spokes"),
+            report_lag: histogram(r, "report_lag_seconds", "Time from receiving a report to committing it"),
+            enrolments: metric(r, "enrolments", "Clusters that joined or renewed an expired certificate"),
+            entries: metric(r, "entries", "Entries proposed to the Raft log"),
+            entry_bytes: metric(r, "entry_bytes", "Bytes of entries proposed to the Raft log"),
+            entries_refused: metric(r, "entries_refused", "Log entries that the state machine rejected"),
+            propose: histogram(r, "propose_seconds", "Time from proposing an entry to applying it"),
+            fetches: metric(r, "fetches", "Successful Git fetches"),
+            fetches_failed: metric(r, "fetches_failed", "Failed Git fetches"),
+            hooks: metric(r, "hooks", "Webhooks received, by provider and outcome"),
+            renderings: metric(r, "renderings", "Renderings performed, excluding cache hits"),
+            defects: metric(r, "defects", "Errors in the current commit of each source"),
+            rollouts: metric(r, "rollouts", "Rollouts by state; exported only by the leader"),
+            impaired: metric(r, "impaired", "1 if rollouts are on hold because many clusters disconnected at once"),
+            bodies_missing: metric(r, "bodies_missing", "Bodies that this replica has yet to fetch"),
+            applied_index: metric(r, "applied_index", "Index of the last log entry applied"),
+            leads: metric(r, "leads", "1 if this replica is the leader"),
+            voters: metric(r, "voters", "Voting replicas"),
+            recovering: metric(r, "recovering", "1 if a restored or recovered hub is waiting for `drover hub resume`"),
+            diverged: metric(r, "diverged", "1 if another replica's state differs from this one's"),
             registry,
         }
     }
+}
+
+fn metric<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+    let metric = M::default();
+    registry.register(name, help, metric.clone());
+    metric
+}
+
+/// A histogram of durations from 1 ms to about 33 s.
+fn histogram(registry: &mut Registry, name: &str, help: &str) -> Histogram {
+    let histogram = Histogram::new(exponential_buckets(0.001, 2.0, 16));
+    registry.register(name, help, histogram.clone());
+    histogram
 }
 
 impl Metrics {
@@ -161,7 +135,6 @@ impl Metrics {
     }
 
     /// The OpenMetrics text format.
-    #[must_use]
     pub fn text(&self) -> String {
         let mut out = String::new();
         // Writing to a `String` cannot fail.

@@ -22,7 +22,7 @@ use crate::leader::{CommandError, LeaderHandle};
 use crate::metrics::Metrics;
 use crate::rate_limit::RateLimiter;
 use crate::replicas::{ReplicaId, Replicas};
-use crate::storage::state_machine::LogReader;
+use crate::storage::LogReader;
 
 pub(crate) struct EnrollService {
     identity: Arc<Identity>,

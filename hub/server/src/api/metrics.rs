@@ -11,28 +11,25 @@ use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode, header};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 use tracing::debug;
 
 use crate::metrics::Metrics;
+use crate::runtime::StopSignal;
 
 const SCRAPES_MAX: usize = 8;
 
 const SCRAPE_SECS_MAX: u64 = 10;
 
 /// Serves `GET /metrics` until `stop` becomes true, and returns the bound address.
-pub(crate) async fn serve(
-    metrics: Arc<Metrics>,
-    address: SocketAddr,
-    stop: watch::Receiver<bool>,
-) -> io::Result<SocketAddr> {
+pub(crate) async fn serve(metrics: Arc<Metrics>, address: SocketAddr, stop: StopSignal) -> io::Result<SocketAddr> {
     let listener = TcpListener::bind(address).await?;
     let bound = listener.local_addr()?;
     tokio::spawn(accept(metrics, listener, stop));
     Ok(bound)
 }
 
-async fn accept(metrics: Arc<Metrics>, listener: TcpListener, mut stop: watch::Receiver<bool>) {
+async fn accept(metrics: Arc<Metrics>, listener: TcpListener, mut stop: StopSignal) {
     let permits = Arc::new(Semaphore::new(SCRAPES_MAX));
     loop {
         let accepted = tokio::select! {

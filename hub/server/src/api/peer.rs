@@ -24,8 +24,7 @@ use super::{LiveDiffs, auth, webhooks};
 use crate::leader::{CommandError, LeaderHandle};
 use crate::replicas::{BodySync, Replicas, StatusSync, bodies, report_codec};
 use crate::sources::Triggers;
-use crate::storage::body_cache::BodyCache;
-use crate::storage::state_machine::LogReader;
+use crate::storage::{BodyCache, LogReader};
 
 pub(crate) struct PeerService {
     replicas: Replicas,
@@ -48,8 +47,7 @@ impl PeerService {
         diffs: LiveDiffs,
         triggers: Arc<Triggers>,
     ) -> Self {
-        let log = replicas.log();
-        Self { replicas, bodies, leader, body_sync, status_sync, diffs, triggers, log }
+        Self { log: replicas.log(), replicas, bodies, leader, body_sync, status_sync, diffs, triggers }
     }
 
     /// Rejects calls that only the leader can serve. The caller then looks up the current leader.

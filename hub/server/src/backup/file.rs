@@ -14,9 +14,7 @@ use tracing::info;
 use super::{ABOUT, AUTHORITY, AUTHORITY_KEY, About, BODIES, END, Error, FLEET, MAC_KEY, VERSION};
 use crate::identity::Identity;
 use crate::replicas::Replicas;
-use crate::storage::body_cache::BodyCache;
-use crate::storage::gc;
-use crate::storage::state_machine::FleetState;
+use crate::storage::{BodyCache, FleetState, gc};
 
 #[derive(Clone)]
 pub(crate) struct BackupWriter {

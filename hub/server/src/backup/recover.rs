@@ -11,9 +11,7 @@ use proto_model::limits;
 use super::{Error, RestoreSummary, io};
 use crate::identity::{self, HubFile};
 use crate::runtime::unix_millis;
-use crate::storage::data_dir::{Dir, sync_dir};
-use crate::storage::gc;
-use crate::storage::state_machine::Replicated;
+use crate::storage::{Dir, Replicated, gc, sync_dir};
 
 /// Makes this directory the hub's only replica, under a new id, and keeps the old log beside the new one. Safe to run
 /// again after a crash. Blocks.

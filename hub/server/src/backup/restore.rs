@@ -12,8 +12,7 @@ use zeroize::Zeroizing;
 use super::{ABOUT, AUTHORITY, AUTHORITY_KEY, About, BODIES, END, Error, FLEET, MAC_KEY, RestoreSummary, VERSION};
 use crate::identity::{self, Keys};
 use crate::runtime::unix_millis;
-use crate::storage::data_dir::Dir;
-use crate::storage::gc;
+use crate::storage::{Dir, gc};
 
 /// Creates the directory of a single-replica hub from a backup. Everything is durable on return; an interrupted run
 /// leaves the init marker behind. Blocks.

@@ -62,23 +62,19 @@ impl Authority {
         Ok(Self { hub_id: hub_id.to_owned(), issuer, roots_pem, roots })
     }
 
-    #[must_use]
     pub fn hub_id(&self) -> &str {
         &self.hub_id
     }
 
-    #[must_use]
     pub fn roots_pem(&self) -> &str {
         &self.roots_pem
     }
 
-    #[must_use]
     pub fn roots(&self) -> &[CertificateDer<'static>] {
         &self.roots
     }
 
     /// SHA-256 of the signing certificate, which join tokens pin.
-    #[must_use]
     pub fn digest(&self) -> Digest {
         self.roots.first().map_or(Digest::of(b""), |root| Digest::of(root))
     }
@@ -178,7 +174,6 @@ impl Request {
     }
 
     /// SHA-256 of the public key's SubjectPublicKeyInfo.
-    #[must_use]
     pub fn key(&self) -> Digest {
         self.key
     }

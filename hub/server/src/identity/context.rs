@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::storage::data_dir::write_durably;
+use crate::storage::write_durably;
 
 /// Everything `drover` needs to connect to a hub. Stored as JSON with mode 0600.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

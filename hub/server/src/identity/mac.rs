@@ -12,18 +12,15 @@ pub struct Mac {
 }
 
 impl Mac {
-    #[must_use]
     pub fn new(key: &Zeroizing<Vec<u8>>) -> Self {
         Self { key: hmac::Key::new(hmac::HMAC_SHA256, key) }
     }
 
-    #[must_use]
     pub fn fence(&self, cluster: &str, fence: &Fence) -> Vec<u8> {
         hmac::sign(&self.key, &fence_message(cluster, fence)).as_ref().to_vec()
     }
 
     /// A session token: the session counter, followed by a MAC over cluster, incarnation and counter.
-    #[must_use]
     pub fn session(&self, cluster: &str, incarnation: u64, session: u64) -> Vec<u8> {
         let mut token = session.to_be_bytes().to_vec();
         let tag = hmac::sign(&self.key, &session_message(cluster, incarnation, session));
@@ -33,7 +30,6 @@ impl Mac {
 
     /// Derives a join token's id and secret. They are unpredictable without the key, and the same for a retried
     /// request.
-    #[must_use]
     pub fn join_token(&self, operator: &str, request_id: &str) -> (String, String) {
         let part = |purpose: &str| {
             let message = format!("token\0{purpose}\0{operator}\0{request_id}");

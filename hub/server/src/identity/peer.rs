@@ -21,7 +21,6 @@ pub struct Peer {
 
 impl Peer {
     /// Reads a verified chain, leaf first. `None` if the leaf has no identity in this hub.
-    #[must_use]
     pub fn of(chain: &[CertificateDer<'_>], hub_id: &str) -> Option<Self> {
         let (_, leaf) = x509_parser::parse_x509_certificate(chain.first()?).ok()?;
         let names = leaf.subject_alternative_name().ok()??;
@@ -41,7 +40,6 @@ impl Peer {
         })
     }
 
-    #[must_use]
     pub fn is_valid_at(&self, now: SystemTime) -> bool {
         self.not_before <= now && now <= self.not_after
     }

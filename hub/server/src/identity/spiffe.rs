@@ -17,7 +17,6 @@ pub enum Role {
 }
 
 impl Role {
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Admin => "admin",
@@ -60,7 +59,6 @@ pub enum Name {
 
 impl Name {
     /// The cluster's or operator's name, or the replica's id in hexadecimal.
-    #[must_use]
     pub fn common_name(&self) -> String {
         match self {
             Self::Cluster(name) | Self::Operator { name, .. } => name.clone(),
@@ -68,7 +66,6 @@ impl Name {
         }
     }
 
-    #[must_use]
     pub fn uri(&self, hub_id: &str) -> String {
         match self {
             Self::Cluster(name) => format!("spiffe://{hub_id}/cluster/{name}"),
@@ -78,7 +75,6 @@ impl Name {
     }
 
     /// `None` if the URI is malformed or belongs to another hub.
-    #[must_use]
     pub fn parse(uri: &str, hub_id: &str) -> Option<Self> {
         let path = uri.strip_prefix("spiffe://")?.strip_prefix(hub_id)?.strip_prefix('/')?;
         let parts: Vec<&str> = path.split('/').collect();
@@ -94,7 +90,6 @@ impl Name {
 }
 
 /// Whether `text` is valid as the last segment of a SPIFFE ID.
-#[must_use]
 pub fn is_valid_name(text: &str) -> bool {
     !text.is_empty()
         && text.len() <= limits::CLUSTER_NAME_BYTES_MAX

@@ -11,6 +11,7 @@ use hub_core::state::{LEVEL, agreed};
 use hub_raft::{ChangeError, Member};
 use proto_model::limits;
 use proto_wire::peer::ReadyRequest;
+use tonic::Response;
 use tracing::{debug, info, warn};
 
 use super::LeaderHandle;
@@ -18,8 +19,7 @@ use crate::metrics::Metrics;
 use crate::replicas::{ReplicaId, Replicas, with_timeout};
 use crate::runtime::{StopSignal, stopping};
 use crate::status::StatusStore;
-use crate::storage::body_cache::BodyCache;
-use crate::storage::state_machine::{LogReader, Raft};
+use crate::storage::{BodyCache, LogReader, Raft};
 
 pub(crate) struct MembershipManager {
     raft: Raft,
@@ -42,8 +42,7 @@ impl MembershipManager {
         metrics: Arc<Metrics>,
         stop: StopSignal,
     ) -> Self {
-        let log = replicas.log();
-        Self { raft, replicas, status, bodies, leader, metrics, stop, log }
+        Self { log: replicas.log(), raft, replicas, status, bodies, leader, metrics, stop }
     }
 
     pub(crate) async fn run(self) {
@@ -106,17 +105,14 @@ impl MembershipManager {
     /// Updates this replica's address in the membership list if it changed.
     async fn announce_address(&self) {
         let own_id = self.replicas.own_id();
-        let is_known = self
-            .replicas
-            .members()
-            .iter()
-            .any(|member| member.id == own_id && member.address == self.replicas.own_address());
+        let (members, address) = (self.replicas.members(), self.replicas.own_address());
+        let is_known = members.iter().any(|member| member.id == own_id && member.address == address);
         // A replica that is still joining gets its address with its membership.
-        if is_known || self.replicas.members().iter().all(|member| member.id != own_id) {
+        if is_known || members.iter().all(|member| member.id != own_id) {
             return;
         }
-        match self.replicas.change_membership(own_id, Some(&self.replicas.own_address())).await {
-            Ok(()) => info!(address = self.replicas.own_address(), "announced this replica's address"),
+        match self.replicas.change_membership(own_id, Some(&address)).await {
+            Ok(()) => info!(address, "announced this replica's address"),
             Err(status) => debug!(reason = status.message(), "cannot announce this replica's address yet"),
         }
     }
@@ -131,16 +127,9 @@ impl MembershipManager {
             return;
         }
         let Ok(mut client) = self.replicas.client(learner.id) else { return };
-        let is_ready = match with_timeout(client.ready(ReadyRequest {})).await {
-            Ok(response) => {
-                response.get_ref().missing == 0
-                    && learner
-                        .index
-                        .is_some_and(|index| response.get_ref().applied_index + limits::PROMOTE_BEHIND_MAX >= index)
-            }
-            Err(_) => false,
-        };
-        if !is_ready {
+        let Ok(ready) = with_timeout(client.ready(ReadyRequest {})).await.map(Response::into_inner) else { return };
+        let has_applied = learner.index.is_some_and(|index| ready.applied_index + limits::PROMOTE_BEHIND_MAX >= index);
+        if ready.missing > 0 || !has_applied {
             return;
         }
         match self.raft.promote(learner.id).await {

@@ -21,8 +21,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::metrics::Metrics;
 use crate::replicas::Replicas;
 use crate::status::StatusStore;
-use crate::storage::body_cache::BodyCache;
-use crate::storage::state_machine::{Applied, Raft};
+use crate::storage::{Applied, BodyCache, Raft};
 
 use handle::{LeaderRequest, ReportQueue};
 use publisher::MissingRenderings;

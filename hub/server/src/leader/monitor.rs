@@ -18,7 +18,7 @@ use tracing::{info, warn};
 use crate::replicas::Replicas;
 use crate::runtime::unix_millis;
 use crate::status::StatusStore;
-use crate::storage::body_cache::BodyCache;
+use crate::storage::BodyCache;
 
 /// The sampling interval while a rollout is active.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
@@ -97,8 +97,7 @@ impl RolloutMonitor {
         let heads = || fleet.sources.values().filter_map(|source| Some(source.head.as_ref()?.catalog));
         self.catalogs.retain(|digest, _| heads().any(|head| head == *digest));
         for digest in heads().filter(|digest| !self.catalogs.contains_key(digest)).collect::<Vec<_>>() {
-            let catalog = bodies.get(&digest).and_then(|body| Catalog::decode(&body).ok());
-            self.catalogs.extend(catalog.map(|catalog| (digest, Arc::new(catalog))));
+            self.catalogs.extend(bodies.catalog(&digest).map(|catalog| (digest, Arc::new(catalog))));
         }
     }
 

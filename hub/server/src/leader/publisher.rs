@@ -12,7 +12,7 @@ use hub_core::desired::{self, ClusterFacts, Common, Goals, Inputs, RenderInput, 
 use hub_core::source::catalog::{Catalog, Defect, Guard};
 use hub_core::state::command::{Command, Entry, Pair};
 use hub_core::state::{Cluster, Fleet};
-use hub_store::Kind;
+use hub_store::{Kind, StoreError};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use proto_model::{Digest, limits};
@@ -25,9 +25,7 @@ use crate::ROOT_SOURCE;
 use crate::metrics::Metrics;
 use crate::runtime::{panicked, unix_millis};
 use crate::status::StatusStore;
-use crate::storage::body_cache::BodyCache;
-use crate::storage::defects::{Defects, RenderNote};
-use crate::storage::state_machine::FleetState;
+use crate::storage::{BodyCache, Defects, FleetState, RenderNote};
 
 /// A source's head commit, parsed and rendered. Its bodies are durable.
 #[derive(Clone)]
@@ -184,10 +182,8 @@ impl Publisher {
             Ok(Planned::Goals { mut commands, missing, computed }) => {
                 self.dirty.remove(&source);
                 self.metrics.defects(&source, computed.error_count);
-                self.request_renderings(
-                    &source,
-                    RenderRequest { commit: computed.head.commit.clone(), inputs: Arc::new(missing) },
-                );
+                let request = RenderRequest { commit: computed.head.commit.clone(), inputs: Arc::new(missing) };
+                self.request_renderings(&source, request);
                 self.pending = Some((source.clone(), computed));
                 commands.extend(self.collect(state.fleet()));
                 if commands.is_empty() {
@@ -372,7 +368,7 @@ fn plan(
     }
     let bundles = goals.bundles.keys().chain(&goals.same).cloned().collect();
     let known = fleet.sources.get(&computed.head.source).and_then(|source| source.head.as_ref());
-    let before = known.and_then(|head| serde_json::from_slice(&bodies.get(&head.defects)?).ok());
+    let before = known.and_then(|head| bodies.defects(&head.defects));
     let mut defects = computed.head.defects.clone();
     defects.append(&mut goals.defects);
     defects.sort();
@@ -425,12 +421,7 @@ fn rendered(fleet: &Fleet, prepared: &PreparedCommit) -> Vec<Command> {
 }
 
 /// Stores the bodies that the goals reference, and returns the head to publish.
-fn store(
-    computed: &GoalInputs,
-    goals: Goals,
-    defects: &Defects,
-    bodies: &BodyCache,
-) -> Result<Head, hub_store::StoreError> {
+fn store(computed: &GoalInputs, goals: Goals, defects: &Defects, bodies: &BodyCache) -> Result<Head, StoreError> {
     let prepared = &computed.head;
     let gap = goals.gap(&prepared.catalog, &computed.clusters);
     // Serializing to memory cannot fail, and an empty body would be rejected on decoding.

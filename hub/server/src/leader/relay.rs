@@ -19,7 +19,7 @@ use tracing::debug;
 
 use super::{CommandError, CommandOutput};
 use crate::replicas::{Replicas, report_codec, with_timeout};
-use crate::storage::state_machine::{Applied, FleetState};
+use crate::storage::{Applied, FleetState};
 
 /// A cluster and a bundle.
 type ReportKey = (String, String);

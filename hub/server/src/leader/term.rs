@@ -23,7 +23,7 @@ use super::monitor::{self, RolloutMonitor};
 use super::publisher::{MissingRenderings, Publisher};
 use super::{CommandError, CommandOutput, End, LeaderLoop, Responder};
 use crate::runtime::{panicked, unix_millis};
-use crate::storage::state_machine::{FleetState, Outcome};
+use crate::storage::{FleetState, Outcome};
 
 /// The index of an applied entry, and the results for operators by request id.
 type Settled = (u64, Vec<(String, String)>);

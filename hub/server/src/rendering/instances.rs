@@ -6,7 +6,7 @@ use hub_core::desired::{ClusterFacts, Combination, Instance, RenderInput, Render
 use hub_core::state::Fleet;
 use proto_model::{Digest, Object};
 
-use crate::storage::body_cache::BodyCache;
+use crate::storage::BodyCache;
 
 /// The per-cluster inputs of the templates that have been rendered.
 pub(crate) fn inputs(

@@ -19,8 +19,7 @@ use tokio::sync::Semaphore;
 
 use crate::metrics::Metrics;
 use crate::runtime::StopSignal;
-use crate::storage::body_cache::BodyCache;
-use crate::storage::state_machine::LogReader;
+use crate::storage::{BodyCache, LogReader};
 
 pub(crate) use batch::first_within;
 pub(crate) use results::{RenderResults, sizes};

@@ -25,8 +25,7 @@ use super::scheduler::Scheduler;
 use super::worker::{BatchRun, JobState, RenderOutcome, RenderSteps, internal_failure, render_bundle};
 use crate::fetch_limiter::FetchLimiter;
 use crate::runtime::{panicked, sleep_until_some};
-use crate::storage::body_cache::BodyCache;
-use crate::storage::defects::{Defects, RenderNote};
+use crate::storage::{BodyCache, RenderNote};
 
 const SUBMIT_DEADLINE: Duration = Duration::from_secs(limits::RENDER_HANDOVER_SECS);
 
@@ -69,22 +68,19 @@ impl Default for SourceQuotas {
 
 impl RenderResults {
     pub(crate) fn new(service: Arc<RenderService>, source: String, mirror: PathBuf) -> Self {
-        let (failed, retries, jobs) = (BTreeMap::new(), RetryQueue::default(), Jobs::default());
-        let (fresh, since, error) = (Renderings::default(), None, None);
-        let (notes_by_input, quotas) = (None, SourceQuotas::default());
         Self {
             service,
             source,
             mirror,
-            failed,
-            retries,
-            notes_by_input,
-            jobs,
-            quotas,
+            failed: BTreeMap::new(),
+            retries: RetryQueue::default(),
+            notes_by_input: None,
+            jobs: Jobs::default(),
+            quotas: SourceQuotas::default(),
             latest: LatestVariants::default(),
-            fresh,
-            since,
-            error,
+            fresh: Renderings::default(),
+            since: None,
+            error: None,
         }
     }
 
@@ -200,17 +196,11 @@ impl RenderResults {
         let files = inputs.iter().flat_map(|input| input.all_files().map(|file| file.path.clone())).collect();
         let sizes = sizes(&self.mirror, snapshot, &files).await?;
         let digests: Vec<Digest> = inputs.iter().map(|input| input.digest).collect();
-        let batches_to_run: Vec<(Batch, Snapshot)> =
-            batches(inputs, &sizes, limits::BUNDLE_BYTES_MAX as u64, limits::RENDER_BATCH_BYTES_MAX as u64)
-                .into_iter()
-                .map(|batch| {
-                    let files = subset(snapshot, &batch.paths);
-                    (batch, files)
-                })
-                .collect();
+        let batches = batches(inputs, &sizes, limits::BUNDLE_BYTES_MAX as u64, limits::RENDER_BATCH_BYTES_MAX as u64);
+        let batches = batches.into_iter().map(|batch| (subset(snapshot, &batch.paths), batch)).collect();
         let (service, mirror, quotas) = (Arc::clone(&self.service), self.mirror.clone(), self.quotas.clone());
         Ok(self.jobs.start(digests.into_iter(), |reporter| {
-            tokio::spawn(run_job(service, mirror, batches_to_run, quotas, reporter));
+            tokio::spawn(run_job(service, mirror, batches, quotas, reporter));
         }))
     }
 
@@ -281,12 +271,12 @@ impl RenderResults {
 async fn run_job(
     service: Arc<RenderService>,
     mirror: PathBuf,
-    batches_to_run: Vec<(Batch, Snapshot)>,
+    batches: Vec<(Snapshot, Batch)>,
     quotas: SourceQuotas,
     reporter: Reporter<RenderOutcome>,
 ) {
     let (job, reporter) = (Arc::new(JobState::default()), Arc::new(reporter));
-    for (Batch { inputs, paths, bytes, .. }, mut files) in batches_to_run {
+    for (mut files, Batch { inputs, paths, bytes, .. }) in batches {
         let own = Arc::clone(&quotas.batches).acquire_owned().await.ok();
         let (inputs, unwanted): (Vec<_>, Vec<_>) =
             inputs.into_iter().partition(|input| reporter.wanted.has(&input.digest));
@@ -307,14 +297,8 @@ async fn run_job(
         }
         let (job, scheduler, fetches) = (Arc::clone(&job), Arc::clone(&quotas.scheduler), Arc::clone(&quotas.fetches));
         let steps = RenderSteps::of(Arc::clone(&service), files, reporter.wanted.clone());
-        let run = Arc::new(BatchRun {
-            job,
-            steps,
-            scheduler,
-            fetches,
-            reporter: Arc::clone(&reporter),
-            _memory: [own, memory],
-        });
+        let reporter = Arc::clone(&reporter);
+        let run = Arc::new(BatchRun { job, steps, scheduler, fetches, reporter, _memory: [own, memory] });
         let mut bundles: BTreeMap<String, Vec<RenderInput>> = BTreeMap::new();
         for input in inputs {
             bundles.entry(input.bundle.clone()).or_default().push(input);
@@ -353,7 +337,7 @@ fn cached(fleet: &Fleet, bodies: &BodyCache, input: &RenderInput, before: Option
 /// The stored notes of the source's current commit, by input digest.
 fn stored_notes(fleet: &Fleet, source: &str, bodies: &BodyCache) -> BTreeMap<Digest, Vec<Defect>> {
     let head = fleet.sources.get(source).and_then(|source| source.head.as_ref());
-    let stored = head.and_then(|head| serde_json::from_slice::<Defects>(&bodies.get(&head.defects)?).ok());
+    let stored = head.and_then(|head| bodies.defects(&head.defects));
     let mut notes_by_input: BTreeMap<Digest, Vec<Defect>> = BTreeMap::new();
     for RenderNote { note, rendering } in stored.unwrap_or_default().notes {
         let notes = notes_by_input.entry(rendering).or_default();

@@ -23,7 +23,7 @@ use super::jobs::{Reporter, Wanted};
 use super::scheduler::Scheduler;
 use crate::fetch_limiter::FetchLimiter;
 use crate::runtime::panicked;
-use crate::storage::body_cache::BodyCache;
+use crate::storage::BodyCache;
 
 pub(super) enum RenderOutcome {
     /// Success, with notes.

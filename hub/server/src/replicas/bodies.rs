@@ -23,9 +23,7 @@ use super::connections::Traffic;
 use super::{Replicas, with_timeout};
 use crate::metrics::Metrics;
 use crate::runtime::{StopSignal, stopping};
-use crate::storage::body_cache::BodyCache;
-use crate::storage::gc;
-use crate::storage::state_machine::LogReader;
+use crate::storage::{BodyCache, LogReader, gc};
 
 /// Delay before resending bodies to a replica.
 const RETRY_DELAY: Duration = Duration::from_millis(limits::REPLICA_RETRY_MILLIS);
@@ -127,8 +125,7 @@ pub(crate) struct BodySync {
 
 impl BodySync {
     pub(crate) fn new(bodies: Arc<BodyCache>, replicas: Replicas, metrics: Arc<Metrics>, stop: StopSignal) -> Self {
-        let log = replicas.log();
-        Self { bodies, replicas, metrics, stop, log }
+        Self { log: replicas.log(), bodies, replicas, metrics, stop }
     }
 
     /// Fetches missing bodies until the hub stops, and calls `on_fetched` when some have arrived.

@@ -13,7 +13,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 use tonic::{Response, Status};
 
 use crate::identity::{self, Error, Keys};
-use crate::storage::data_dir::Dir;
+use crate::storage::Dir;
 
 const PREFIX: &str = "drvr1.";
 
@@ -30,7 +30,6 @@ pub struct ReplicaToken {
 }
 
 impl ReplicaToken {
-    #[must_use]
     pub fn encode(&self) -> String {
         // Serializing to memory cannot fail, and an empty result would be rejected on parsing.
         format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).unwrap_or_default()))

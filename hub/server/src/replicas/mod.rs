@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::storage::state_machine::{LogReader, Raft};
+use crate::storage::{LogReader, Raft};
 
 use connections::Traffic;
 use consistency::DigestHistory;

@@ -18,7 +18,7 @@ use super::bodies::ReplicaId;
 use super::{Replicas, connections, report_codec, with_timeout};
 use crate::runtime::{StopSignal, stopping, unix_millis};
 use crate::status::{ClusterSnapshot, SourceState, StateDigest, StatusStore};
-use crate::storage::state_machine::LogReader;
+use crate::storage::LogReader;
 
 /// The minimum time between updates, and the delay before reconnecting.
 const RETRY_DELAY: Duration = Duration::from_millis(limits::REMEMBER_MILLIS_MIN);
@@ -33,8 +33,7 @@ pub(crate) struct StatusSync {
 
 impl StatusSync {
     pub(crate) fn new(status: Arc<StatusStore>, replicas: Replicas, stop: StopSignal) -> Self {
-        let log = replicas.log();
-        Self { status, replicas, stop, log }
+        Self { log: replicas.log(), status, replicas, stop }
     }
 
     /// Sends the full status and then every change, until the receiver disconnects or the hub stops.

@@ -12,18 +12,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hub_core::source::catalog::Catalog;
 use hub_core::source::catalog::spec::May;
 use hub_git::{Place, Signers};
-use proto_model::Digest;
+use hub_store::Kind;
+use proto_model::{Digest, limits};
+use tokio::task::spawn_blocking;
 
 use crate::fetch_limiter::FetchLimiter;
 use crate::leader::LeaderHandle;
 use crate::metrics::Metrics;
 use crate::rendering::RenderService;
-use crate::runtime::StopSignal;
+use crate::runtime::{StopSignal, panicked};
 use crate::status::StatusStore;
-use crate::storage::body_cache::BodyCache;
-use crate::storage::state_machine::LogReader;
+use crate::storage::{BodyCache, LogReader};
 
 pub(crate) use root::{check_root, run};
 pub(crate) use trigger::{Trigger, Triggers};
@@ -52,13 +54,28 @@ impl SourceService {
         metrics: Arc<Metrics>,
         stop: StopSignal,
     ) -> Self {
-        let fetches = FetchLimiter::default();
-        let triggers = Arc::default();
+        let (fetches, triggers) = (FetchLimiter::default(), Arc::default());
         Self { rendering, log, bodies, status, leader, metrics, stop, fetches, triggers }
     }
 
     pub(crate) fn triggers(&self) -> Arc<Triggers> {
         Arc::clone(&self.triggers)
+    }
+
+    async fn store_catalog(&self, catalog: &Catalog) -> Result<Digest, String> {
+        let body = catalog.encode();
+        if body.len() > limits::BODY_BYTES_MAX {
+            return Err(format!(
+                "the source's declarations total {} bytes, over the limit of {}; split it into several sources",
+                body.len(),
+                limits::BODY_BYTES_MAX
+            ));
+        }
+        let digest = Digest::of(&body);
+        let bodies = Arc::clone(&self.bodies);
+        let put = spawn_blocking(move || bodies.put(&[(digest, Kind::Catalog, &body)]));
+        put.await.map_err(|_| panicked("storing a catalog"))?.map_err(|error| error.to_string())?;
+        Ok(digest)
     }
 }
 

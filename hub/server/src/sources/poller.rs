@@ -118,12 +118,8 @@ fn approved<'a>(fleet: &'a hub_core::state::Fleet, source: &str, submitted: Opti
 impl Poller {
     async fn poll(&mut self) -> Result<(), String> {
         let state = self.service.log.state();
-        let accepted = state
-            .fleet()
-            .sources
-            .get(&self.spec.name)
-            .and_then(|source| source.head.as_ref())
-            .map(|head| head.commit.clone());
+        let head = state.fleet().sources.get(&self.spec.name).and_then(|source| source.head.as_ref());
+        let accepted = head.map(|head| head.commit.clone());
         match self.fetch(accepted.clone()).await {
             Ok(fetched) => {
                 self.service.metrics.fetches.inc();

@@ -15,7 +15,6 @@ use hub_core::source::catalog::{self, Catalog, Defect};
 use hub_core::source::selector::Index;
 use hub_core::source::tree::{Snapshot, is_declaration};
 use hub_core::state::Fleet;
-use hub_store::Kind;
 use proto_model::{Digest, limits};
 use tokio::task::spawn_blocking;
 
@@ -24,7 +23,6 @@ use crate::ROOT_SOURCE;
 use crate::leader::{PreparedCommit, assignable};
 use crate::rendering::{RenderResults, first_within, instances, sizes};
 use crate::runtime::panicked;
-use crate::storage::body_cache::BodyCache;
 
 /// Keeps caches and results from one commit of a source to the next.
 pub(super) struct Preparer {
@@ -85,7 +83,8 @@ impl Preparer {
     pub(super) async fn prepare(&mut self, commit: &str) -> Result<Arc<PreparedCommit>, String> {
         let state = self.service.log.state();
         if self.last.is_none() {
-            self.last = last_good(state.fleet(), &self.spec.name, &self.service.bodies).map(Arc::new);
+            let head = state.fleet().sources.get(&self.spec.name).and_then(|source| source.head.as_ref());
+            self.last = head.and_then(|head| self.service.bodies.catalog(&head.catalog)).map(Arc::new);
         }
         let tree = hub_git::read(&self.mirror, commit, &self.spec.path, |path, _| is_declaration(path));
         let tree = tree.await.map_err(|error| error.to_string())?;
@@ -99,7 +98,7 @@ impl Preparer {
         let combinations = combinations(&catalog, &wanted.recipes, &clusters, &tools);
         let inputs: Vec<RenderInput> = combinations.iter().map(|one| one.input.clone()).collect();
         // Store first: this can fail, and the previous commit's renderings are cancelled below.
-        let catalog_digest = self.store_catalog(&catalog).await?;
+        let catalog_digest = self.service.store_catalog(&catalog).await?;
         let mut current: BTreeSet<Digest> = inputs.iter().map(|input| input.digest).collect();
         let before = self.head.as_ref().map(|head| &*head.prepared);
         // A commit that leaves a template unchanged must not cancel the renderings of its clusters.
@@ -253,22 +252,6 @@ impl Preparer {
     async fn fill(&self, snapshot: &mut Snapshot, paths: &BTreeSet<String>) -> Result<(), String> {
         hub_git::fill(&self.mirror, snapshot, paths).await.map(drop).map_err(|error| error.to_string())
     }
-
-    async fn store_catalog(&self, catalog: &Catalog) -> Result<Digest, String> {
-        let body = catalog.encode();
-        if body.len() > limits::BODY_BYTES_MAX {
-            return Err(format!(
-                "the source's declarations total {} bytes, over the limit of {}; split it into several sources",
-                body.len(),
-                limits::BODY_BYTES_MAX
-            ));
-        }
-        let digest = Digest::of(&body);
-        let bodies = Arc::clone(&self.service.bodies);
-        let put = spawn_blocking(move || bodies.put(&[(digest, Kind::Catalog, &body)]));
-        put.await.map_err(|_| panicked("storing a catalog"))?.map_err(|error| error.to_string())?;
-        Ok(digest)
-    }
 }
 
 fn drop_content(snapshot: &mut Snapshot) {
@@ -313,9 +296,4 @@ fn combinations(
 
 fn digests_with_bundles(inputs: &[RenderInput]) -> Vec<(Digest, String)> {
     inputs.iter().map(|input| (input.digest, input.bundle.clone())).collect()
-}
-
-fn last_good(fleet: &Fleet, source: &str, bodies: &BodyCache) -> Option<Catalog> {
-    let head = fleet.sources.get(source)?.head.as_ref()?;
-    Catalog::decode(&bodies.get(&head.catalog)?).ok()
 }

@@ -21,7 +21,7 @@ use super::{SourceConfig, SourceService};
 use crate::ROOT_SOURCE;
 use crate::args::Run;
 use crate::runtime::stopping;
-use crate::storage::data_dir::Dir;
+use crate::storage::Dir;
 
 /// Starts the source tasks for each term as leader, until the hub stops.
 pub(crate) async fn run(service: Arc<SourceService>, dir: Dir, args: Run, fetcher: Fetcher) {

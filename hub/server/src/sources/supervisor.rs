@@ -13,7 +13,6 @@ use hub_core::source::catalog::spec::{OnRewind, SourceSpec, Verify};
 use hub_core::state::Fleet;
 use hub_core::state::command::Command;
 use hub_git::{Fetcher, Signers};
-use hub_store::Kind;
 use proto_model::{Digest, limits};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tracing::{error, info, warn};
@@ -312,11 +311,7 @@ impl Supervisor {
 
     async fn empty_commit(&self, name: &str, commit: String) -> Result<PreparedCommit, String> {
         let catalog = Catalog::default();
-        let body = catalog.encode();
-        let catalog_digest = Digest::of(&body);
-        let bodies = Arc::clone(&self.service.bodies);
-        let put = spawn_blocking(move || bodies.put(&[(catalog_digest, Kind::Catalog, &body)]));
-        put.await.map_err(|_| panicked("storing a catalog"))?.map_err(|error| error.to_string())?;
+        let catalog_digest = self.service.store_catalog(&catalog).await?;
         Ok(PreparedCommit {
             source: name.to_owned(),
             commit,

@@ -30,12 +30,6 @@ struct DiffRequest {
     waiters: Vec<oneshot::Sender<Outcome>>,
 }
 
-impl DiffRequest {
-    fn is_wanted(&self) -> bool {
-        self.waiters.iter().any(|waiter| !waiter.is_closed())
-    }
-}
-
 impl DiffRequests {
     /// Queues a request; the caller must then wake the stream. `None` if the queue is full.
     pub(crate) fn request(&self, bundle: &str) -> Option<oneshot::Receiver<Outcome>> {
@@ -98,6 +92,10 @@ impl DiffRequests {
 }
 
 impl DiffRequest {
+    fn is_wanted(&self) -> bool {
+        self.waiters.iter().any(|waiter| !waiter.is_closed())
+    }
+
     fn join(&mut self, waiter: oneshot::Sender<Outcome>) -> bool {
         self.waiters.retain(|waiter| !waiter.is_closed());
         let has_capacity = self.waiters.len() < limits::ASKERS_MAX;

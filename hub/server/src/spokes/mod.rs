@@ -28,8 +28,7 @@ use crate::rate_limit::RateLimiter;
 use crate::replicas::Replicas;
 use crate::runtime::StopSignal;
 use crate::status::StatusStore;
-use crate::storage::body_cache::BodyCache;
-use crate::storage::state_machine::{FleetState, LogReader};
+use crate::storage::{BodyCache, FleetState, LogReader};
 
 pub(crate) use outgoing::Outgoing;
 pub(crate) use registry::SpokeRegistry;

@@ -14,8 +14,7 @@ use tokio::task::spawn_blocking;
 use tracing::info;
 
 use super::SpokeServer;
-use crate::storage::body_cache::BodyCache;
-use crate::storage::gc;
+use crate::storage::{BodyCache, gc};
 
 /// The bundles that one spoke has reported so far.
 #[derive(Default)]

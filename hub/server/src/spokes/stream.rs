@@ -25,7 +25,7 @@ use super::resync::Resync;
 use crate::identity::authority::Request;
 use crate::identity::{Name, Peer};
 use crate::runtime::{stopping, unix_millis};
-use crate::storage::body_cache::EncodedPart;
+use crate::storage::EncodedPart;
 
 type Out = mpsc::Sender<Result<HubMessage, Status>>;
 

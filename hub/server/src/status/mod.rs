@@ -20,7 +20,7 @@ use proto_model::{Digest, Health, Report, Sync, limits, suspend};
 use tokio::sync::watch;
 
 use crate::runtime::unix_millis;
-use crate::storage::body_cache::BodyCache;
+use crate::storage::BodyCache;
 
 use planner_inputs::LatestInputs;
 

@@ -12,7 +12,6 @@ use proto_model::{Digest, Report};
 
 use super::StatusStore;
 use crate::runtime::unix_millis;
-use crate::storage::defects::Defects;
 
 impl Facts for StatusStore {
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
@@ -84,8 +83,7 @@ impl Memory for StatusStore {
     }
 
     fn defects(&self, body: &Digest) -> BTreeMap<String, Defect> {
-        let body = self.bodies.get(body);
-        let found = body.and_then(|body| serde_json::from_slice::<Defects>(&body).ok()).unwrap_or_default();
+        let found = self.bodies.defects(body).unwrap_or_default();
         let mut first = BTreeMap::new();
         for defect in found.defects.into_iter().filter(|defect| !defect.note) {
             if let Some(bundle) = defect.bundle {

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use hub_core::desired::VariantMeta;
 use hub_core::planner::guard::{Facts, Identities};
+use hub_core::source::catalog::Catalog;
 use hub_core::state::command::Pair;
 use hub_core::sync::session::Variants;
 use hub_store::{Kind, Store, StoreError};
@@ -21,6 +22,8 @@ use proto_model::{Digest, Object, Variables, Variant, limits};
 use proto_wire::{Encoded, compress, sync as msg, to_spoke};
 use tokio::sync::Notify;
 use tracing::error;
+
+use super::Defects;
 
 /// A message encoded once and shared by many streams.
 pub(crate) type EncodedPart = Encoded<msg::HubMessage>;
@@ -167,6 +170,14 @@ impl BodyCache {
 
     pub(crate) fn variant(&self, digest: &Digest) -> Option<Variant> {
         Variant::decode(&self.get(digest)?).ok()
+    }
+
+    pub(crate) fn catalog(&self, digest: &Digest) -> Option<Catalog> {
+        Catalog::decode(&self.get(digest)?).ok()
+    }
+
+    pub(crate) fn defects(&self, digest: &Digest) -> Option<Defects> {
+        serde_json::from_slice(&self.get(digest)?).ok()
     }
 
     /// Metadata of a variant's objects.

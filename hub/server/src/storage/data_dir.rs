@@ -22,87 +22,72 @@ pub enum State {
 }
 
 impl Dir {
-    #[must_use]
     pub fn new(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into() }
     }
 
-    #[must_use]
     pub fn root(&self) -> &Path {
         &self.root
     }
 
     /// `init` writes this file last, so its presence means that the directory is complete.
-    #[must_use]
     pub fn hub_file(&self) -> PathBuf {
         self.root.join("hub.json")
     }
 
     /// Exists while `init` runs.
-    #[must_use]
     pub fn init_marker(&self) -> PathBuf {
         self.root.join("init.unfinished")
     }
 
     /// The key that encrypts the CA key and Secret bodies.
-    #[must_use]
     pub fn sealing_key(&self) -> PathBuf {
         self.root.join("sealing.key")
     }
 
     /// The trusted CA certificates, in PEM.
-    #[must_use]
     pub fn authority_certificate(&self) -> PathBuf {
         self.root.join("ca.pem")
     }
 
-    #[must_use]
     pub fn authority_key(&self) -> PathBuf {
         self.root.join("ca.key.sealed")
     }
 
     /// The encrypted MAC key for fences and session tokens.
-    #[must_use]
     pub fn mac_key(&self) -> PathBuf {
         self.root.join("mac.key.sealed")
     }
 
     /// Default location of the first administrator's context file.
-    #[must_use]
     pub fn context(&self) -> PathBuf {
         self.root.join("admin.context.json")
     }
 
-    #[must_use]
     pub fn raft(&self) -> PathBuf {
         self.root.join("raft")
     }
 
-    #[must_use]
     pub fn bodies(&self) -> PathBuf {
         self.root.join("bodies")
     }
 
     /// Git mirrors of the sources.
-    #[must_use]
     pub fn sources(&self) -> PathBuf {
         self.root.join("sources")
     }
 
     /// Scratch space for Helm and Kustomize.
-    #[must_use]
     pub fn renderings(&self) -> PathBuf {
         self.root.join("renderings")
     }
 
     /// Downloaded chart archives, by digest.
-    #[must_use]
     pub fn charts(&self) -> PathBuf {
         self.root.join("charts")
     }
 
     /// Records the port chosen at the first start.
-    #[must_use]
     pub fn port(&self) -> PathBuf {
         self.root.join("port")
     }

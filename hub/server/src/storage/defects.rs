@@ -44,7 +44,6 @@ impl Defects {
         found
     }
 
-    #[must_use]
     pub(crate) fn with_notes(self, mut notes: Vec<RenderNote>) -> Self {
         notes.sort();
         notes.dedup();
@@ -53,7 +52,6 @@ impl Defects {
     }
 
     /// The distinct notes of a bundle.
-    #[must_use]
     pub fn notes_of(&self, bundle: &str) -> BTreeSet<&Defect> {
         let of_bundle = |entry: &&RenderNote| entry.note.bundle.as_deref() == Some(bundle);
         self.notes.iter().filter(of_bundle).map(|entry| &entry.note).collect()

@@ -2,8 +2,13 @@
 //!
 //! A body is an immutable blob (an object, variant, catalog or variable table) that the log references by digest.
 
-pub(crate) mod body_cache;
+mod body_cache;
 pub mod data_dir;
 pub mod defects;
 pub(crate) mod gc;
 pub mod state_machine;
+
+pub(crate) use body_cache::{BodyCache, EncodedPart};
+pub(crate) use data_dir::{Dir, sync_dir, write_durably};
+pub(crate) use defects::{Defects, RenderNote};
+pub(crate) use state_machine::{Applied, FleetState, LogReader, Outcome, Raft, Replicated};

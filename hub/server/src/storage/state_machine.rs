@@ -27,12 +27,10 @@ pub struct Replicated {
 }
 
 impl Replicated {
-    #[must_use]
     pub fn new(fleet: Fleet) -> Self {
         Self { fleet, checkpoint: None }
     }
 
-    #[must_use]
     pub fn into_fleet(self) -> Fleet {
         self.fleet
     }
@@ -66,7 +64,6 @@ impl Outcome {
         }
     }
 
-    #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         serde_json::from_slice(bytes).ok()
     }
@@ -98,7 +95,6 @@ impl Machine for Replicated {
     }
 }
 
-#[must_use]
 pub fn fleet(applied: &Applied) -> &Fleet {
     &applied.machine.fleet
 }
@@ -111,18 +107,15 @@ pub struct FleetState {
 }
 
 impl FleetState {
-    #[must_use]
     pub fn of(applied: &Applied) -> Self {
         Self { index: applied.index, machine: Arc::clone(&applied.machine) }
     }
 
-    #[must_use]
     pub fn fleet(&self) -> &Fleet {
         &self.machine.fleet
     }
 
     /// Fleet at the last revision at which replicas compare state digests.
-    #[must_use]
     pub fn checkpoint(&self) -> Option<Arc<Fleet>> {
         self.machine.checkpoint.clone()
     }

@@ -64,7 +64,6 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
-    #[must_use]
     pub fn new(tls: Arc<ServerConfig>, hub_id: &str, routes: Routes, limits: Limits, metrics: Arc<Metrics>) -> Self {
         Self { tls, hub_id: hub_id.into(), routes: routes.prepare(), limits, metrics }
     }

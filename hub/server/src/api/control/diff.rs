@@ -11,8 +11,8 @@ use tonic::Status;
 
 use crate::replicas::Replicas;
 use crate::spokes::SpokeRegistry;
-use crate::status::StatusStore;
-use crate::storage::state_machine::LogReader;
+use crate::status::{ClusterSnapshot, StatusStore};
+use crate::storage::LogReader;
 
 #[derive(Clone)]
 pub(crate) struct LiveDiffs {
@@ -24,17 +24,13 @@ pub(crate) struct LiveDiffs {
 
 impl LiveDiffs {
     pub(crate) fn new(status: Arc<StatusStore>, registry: Arc<SpokeRegistry>, replicas: Replicas) -> Self {
-        let log = replicas.log();
-        Self { status, registry, replicas, log }
+        Self { log: replicas.log(), status, registry, replicas }
     }
 
     /// Forwards the request if the spoke is connected to another replica.
     pub(super) async fn diff(&self, request: &wire::DiffRequest) -> Result<wire::DiffResponse, Status> {
-        let remote = self
-            .status
-            .remote()
-            .with_cluster(&request.cluster, |replica, one| one.connection.connected.then_some(replica))
-            .flatten();
+        let connected = |replica, one: &ClusterSnapshot| one.connection.connected.then_some(replica);
+        let remote = self.status.remote().with_cluster(&request.cluster, connected).flatten();
         match remote.filter(|_| self.registry.stream(&request.cluster).is_none()) {
             Some(replica) => self.replicas.forward_diff(replica, request).await,
             None => self.diff_local(request).await,

@@ -17,7 +17,7 @@ use crate::leader::{CommandError, LeaderHandle};
 use crate::replicas::{ReplicaToken, Replicas};
 use crate::runtime::unix_millis;
 use crate::status::StatusStore;
-use crate::storage::state_machine::LogReader;
+use crate::storage::LogReader;
 
 /// Default lifetime of a join token.
 const TTL_SECS: u64 = 3600;
@@ -37,8 +37,7 @@ impl Commands {
         replicas: Replicas,
         leader: LeaderHandle,
     ) -> Self {
-        let log = replicas.log();
-        Self { identity, status, replicas, leader, log }
+        Self { log: replicas.log(), identity, status, replicas, leader }
     }
 
     pub(super) async fn execute(&self, operator: String, request: ExecuteRequest) -> Result<ExecuteResponse, Status> {

@@ -30,8 +30,7 @@ use crate::leader::LeaderHandle;
 use crate::replicas::Replicas;
 use crate::runtime::StopSignal;
 use crate::status::StatusStore;
-use crate::storage::body_cache::BodyCache;
-use crate::storage::state_machine::{FleetState, LogReader};
+use crate::storage::{BodyCache, FleetState, LogReader};
 
 use execute::Commands;
 use views::Views;

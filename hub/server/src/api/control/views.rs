@@ -19,9 +19,7 @@ use tonic::Status;
 use crate::ROOT_SOURCE;
 use crate::replicas::Replicas;
 use crate::status::StatusStore;
-use crate::storage::body_cache::BodyCache;
-use crate::storage::defects::Defects;
-use crate::storage::state_machine::FleetState;
+use crate::storage::{BodyCache, Defects, FleetState};
 
 pub(super) struct Views {
     status: Arc<StatusStore>,
@@ -128,7 +126,7 @@ impl Views {
     fn sources(&self, fleet: &Fleet) -> Vec<wire::Source> {
         let sources = fleet.sources.iter().map(|(name, source)| {
             let head = source.head.as_ref();
-            let found = head.and_then(|head| self.defects(&head.defects)).unwrap_or_default();
+            let found = head.and_then(|head| self.bodies.defects(&head.defects)).unwrap_or_default();
             wire::Source {
                 source: name.clone(),
                 commit: head.map(|head| head.commit.clone()).unwrap_or_default(),
@@ -154,29 +152,23 @@ impl Views {
     /// Rendering notes for the bundles in `view`, from the current heads of their sources.
     fn notes(&self, fleet: &Fleet, view: &ClusterView) -> Vec<wire::Defect> {
         let head = |name: &str| fleet.sources.get(name)?.head.as_ref();
-        let stored: BTreeMap<&str, Defects> =
-            fleet.sources.keys().filter_map(|name| Some((&**name, self.defects(&head(name)?.defects)?))).collect();
+        let stored: BTreeMap<&str, Defects> = fleet
+            .sources
+            .keys()
+            .filter_map(|name| Some((&**name, self.bodies.defects(&head(name)?.defects)?)))
+            .collect();
         let of_bundle = |one: &BundleView| {
             let stored = one.bundle.split('/').next().and_then(|name| stored.get(name));
-            stored
-                .map(|stored| stored.notes_of(&one.bundle))
-                .unwrap_or_default()
-                .into_iter()
-                .cloned()
-                .collect::<Vec<_>>()
+            stored.map(|stored| stored.notes_of(&one.bundle)).unwrap_or_default()
         };
-        view.bundles.iter().flat_map(of_bundle).map(defect).collect()
-    }
-
-    fn defects(&self, digest: &Digest) -> Option<Defects> {
-        serde_json::from_slice(&self.bodies.get(digest)?).ok()
+        view.bundles.iter().flat_map(of_bundle).cloned().map(defect).collect()
     }
 
     /// For each variable that the cluster's bundles use: where its value comes from, and which values it overrides.
     fn variables(&self, fleet: &Fleet, name: &str, known: &Cluster, view: &ClusterView) -> Vec<wire::VariableOrigin> {
         let facts = ClusterFacts { number: known.number, name: name.to_owned(), labels: known.labels() };
         let index: Index = [(facts.number, &facts.labels)].into_iter().collect();
-        let decode = |source: &Source| Catalog::decode(&self.bodies.get(&source.head.as_ref()?.catalog)?).ok();
+        let decode = |source: &Source| self.bodies.catalog(&source.head.as_ref()?.catalog);
         let catalogs: BTreeMap<&str, Catalog> =
             fleet.sources.iter().filter_map(|(name, source)| Some((&**name, decode(source)?))).collect();
         let others = catalogs.iter().filter(|(name, _)| **name != ROOT_SOURCE).map(|(_, catalog)| catalog);

@@ -63,8 +63,7 @@ impl WebhookServer {
     pub(crate) fn new(triggers: Arc<Triggers>, replicas: Replicas, metrics: Arc<Metrics>, stop: StopSignal) -> Self {
         let rate = RateLimiter::new(limits::HOOKS_PER_SEC_MAX, Instant::now());
         let large = Arc::new(Semaphore::new(limits::HOOKS_LARGE_MAX));
-        let tls = None;
-        Self { triggers, replicas, metrics, stop, rate, large, tls }
+        Self { triggers, replicas, metrics, stop, rate, large, tls: None }
     }
 
     /// Serves webhooks until the hub stops, and returns the bound address. Without `tls` it serves plain HTTP, for use

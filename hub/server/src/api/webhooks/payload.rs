@@ -28,14 +28,11 @@ struct Payload {
     #[serde(default, rename = "ref")]
     reference: Option<String>,
     /// `branch` or `tag`, in create and delete events of GitHub and Gitea.
-    #[serde(default)]
     ref_type: Option<String>,
     /// Set by GitLab system hooks, which report several refs at once.
     #[serde(default)]
     refs: Vec<String>,
-    #[serde(default)]
     object_kind: Option<String>,
-    #[serde(default)]
     event_name: Option<String>,
     #[serde(default)]
     repository: RepositoryUrls,
@@ -46,23 +43,14 @@ struct Payload {
 /// The fields in which the providers send a repository's URLs.
 #[derive(Default, Deserialize)]
 struct RepositoryUrls {
-    #[serde(default)]
     clone_url: Option<String>,
-    #[serde(default)]
     ssh_url: Option<String>,
-    #[serde(default)]
     html_url: Option<String>,
-    #[serde(default)]
     git_url: Option<String>,
-    #[serde(default)]
     http_url: Option<String>,
-    #[serde(default)]
     web_url: Option<String>,
-    #[serde(default)]
     git_http_url: Option<String>,
-    #[serde(default)]
     git_ssh_url: Option<String>,
-    #[serde(default)]
     default_branch: Option<String>,
 }
 
