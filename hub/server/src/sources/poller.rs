@@ -38,15 +38,11 @@ enum Wakeup {
 
 /// Polls a source until the hub stops.
 pub(super) async fn follow(service: Arc<SourceService>, spec: SourceConfig, fetcher: Fetcher) {
-    let place = hub_git::place(&spec.url);
     let preparer = Preparer::new(Arc::clone(&service), spec.clone(), spec.mirror());
     let (mut stop, mut applied, mut missing) =
         (service.stop.clone(), service.log.subscribe(), service.leader.missing());
     let trigger = service.triggers.register(&spec);
-    let mut schedule = Schedule::new(place);
-    if let Some(poll) = spec.poll {
-        schedule = schedule.polled_every(u64::try_from(poll.as_millis()).unwrap_or(u64::MAX));
-    }
+    let mut schedule = schedule(&spec);
     let mut poller = Poller { service, spec, fetcher, preparer, submitted: None };
     let start = Instant::now();
     let millis = || u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -105,6 +101,14 @@ pub(super) async fn follow(service: Arc<SourceService>, spec: SourceConfig, fetc
             Ok(()) => schedule.succeeded(millis(), jitter),
             Err(reason) => schedule.failed(millis(), &reason, jitter),
         }
+    }
+}
+
+fn schedule(spec: &SourceConfig) -> Schedule {
+    let schedule = Schedule::new(hub_git::place(&spec.url));
+    match spec.poll {
+        Some(poll) => schedule.polled_every(u64::try_from(poll.as_millis()).unwrap_or(u64::MAX)),
+        None => schedule,
     }
 }
 

@@ -55,6 +55,7 @@ fn rollout(view: RolloutView) -> Rollout {
 }
 
 fn wave(view: WaveView) -> Wave {
+    // Clients compare these values, so they must not change.
     let state = match view.stand {
         Stand::Later => "later",
         Stand::Approval => "approval",
