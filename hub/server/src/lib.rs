@@ -1,24 +1,30 @@
-//! The hub's process: it reads Git, brings what is wanted into the log, and serves spokes and
-//! operators. Every decision lies in `hub_core`; here are the loops around it.
+//! The hub process: reads Git, commits the desired state to the replicated log, and serves spokes and operators.
+//!
+//! All decisions are made in `hub_core`; this crate contains the I/O and the tasks around it. Every replica serves
+//! spokes and operators, but only the leader reads sources and proposes log entries.
+//!
+//! Each component imports only those listed after it: `app`, `api`, `backup`, `spokes`, `sources`, `rendering`,
+//! `leader`, `replicas`, `status`, `tls`, `identity`, `storage`. The other modules are small helpers.
 
+mod api;
+mod app;
 pub mod args;
 pub mod backup;
-pub mod bodies;
-mod collect;
-pub mod control;
-pub mod dir;
-pub mod enroll;
-pub mod hooks;
-mod hub;
+mod fetch_limiter;
 pub mod identity;
-pub mod leader;
-pub mod log;
+mod leader;
 pub mod metrics;
-pub mod node;
-pub mod rate;
+mod rate_limit;
+mod rendering;
 pub mod replicas;
-pub mod source;
-pub mod sync;
+mod runtime;
+mod sources;
+mod spokes;
+mod status;
+pub mod storage;
 pub mod tls;
 
-pub use hub::{Hub, Running, start, start_with};
+pub use app::{Running, start, start_with};
+
+/// Name of the source given with `--source`.
+const ROOT_SOURCE: &str = "main";

@@ -1,4 +1,4 @@
-//! `drover-hub`: reads Git, works out what each cluster should run, and streams it to the spokes.
+//! The `drover-hub` binary: reads Git, computes what each cluster should run, and streams it to the spokes.
 
 use std::fs::File;
 use std::io::{IsTerminal as _, Read};
@@ -7,21 +7,21 @@ use std::time::SystemTime;
 
 use anyhow::Context as _;
 use clap::Parser as _;
-use hub_server::args::{Cli, LogFormat, Restore, Verb, with_verb};
-use hub_server::backup::{self, Back};
-use hub_server::dir::Dir;
+use hub_server::args::{Cli, Command, LogFormat, Restore, with_default_command};
+use hub_server::backup::{self, RestoreSummary};
 use hub_server::identity;
 use hub_server::replicas::{self, ReplicaToken};
+use hub_server::storage::data_dir::Dir;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 use tracing_subscriber::EnvFilter;
 
 fn main() -> ExitCode {
-    // Fetches and renderings run in children of this same program.
+    // Fetches and renderings run in child processes of this binary.
     if let Some(code) = hub_git::child_main().or_else(hub_render::child_main) {
         return code;
     }
-    let cli = Cli::parse_from(with_verb(std::env::args_os()));
+    let cli = Cli::parse_from(with_default_command(std::env::args_os()));
     log_to_stderr(cli.log_format);
     if let Some(parent) = cli.die_with_parent {
         die_with(parent);
@@ -30,7 +30,7 @@ fn main() -> ExitCode {
         .enable_all()
         .build()
         .context("start the runtime")
-        .and_then(|runtime| runtime.block_on(carry_out(cli.verb)));
+        .and_then(|runtime| runtime.block_on(run(cli.command)));
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -40,25 +40,25 @@ fn main() -> ExitCode {
     }
 }
 
-async fn carry_out(verb: Verb) -> anyhow::Result<()> {
-    match verb {
-        Verb::Init(args) => {
+async fn run(command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::Init(args) => {
             let dir = Dir::new(&args.dir);
-            let made = identity::init(&dir, &args.advertise, args.context.as_deref(), SystemTime::now()).await?;
-            print_line(&serde_json::json!({"hub_id": made.hub_id, "context": made.context}));
+            let created = identity::init(&dir, &args.advertise, args.context.as_deref(), SystemTime::now()).await?;
+            print_line(&serde_json::json!({"hub_id": created.hub_id, "context": created.context}));
             Ok(())
         }
-        Verb::Join(args) => {
+        Command::Join(args) => {
             let text = if args.token == "-" { read_line()? } else { args.token };
             let hub_id = replicas::join(&Dir::new(&args.dir), &args.advertise, &ReplicaToken::parse(&text)?).await?;
             print_line(&serde_json::json!({"hub_id": hub_id}));
             Ok(())
         }
-        Verb::Operator(args) => {
+        Command::Operator(args) => {
             let dir = Dir::new(&args.dir);
             Ok(identity::operator(&dir, &args.name, args.role, &args.context, SystemTime::now())?)
         }
-        Verb::Restore(Restore { backup, dir, advertise, context }) => {
+        Command::Restore(Restore { backup, dir, advertise, context }) => {
             let work = move || {
                 let dir = Dir::new(&dir);
                 let read: Box<dyn Read> = match backup.as_os_str() == "-" {
@@ -67,13 +67,13 @@ async fn carry_out(verb: Verb) -> anyhow::Result<()> {
                 };
                 anyhow::Ok(backup::restore(&dir, &advertise, context.as_deref(), read)?)
             };
-            back(spawn_blocking(work).await.context("restoring panicked")??)
+            print_summary(spawn_blocking(work).await.context("restoring panicked")??)
         }
-        Verb::Recover(args) => {
+        Command::Recover(args) => {
             let work = move || backup::recover(&Dir::new(&args.dir));
-            back(spawn_blocking(work).await.context("recovering panicked")??)
+            print_summary(spawn_blocking(work).await.context("recovering panicked")??)
         }
-        Verb::Run(args) => {
+        Command::Run(args) => {
             let print_ready = args.print_ready;
             let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
             let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
@@ -98,9 +98,9 @@ async fn carry_out(verb: Verb) -> anyhow::Result<()> {
     }
 }
 
-fn back(hub: Back) -> anyhow::Result<()> {
+fn print_summary(hub: RestoreSummary) -> anyhow::Result<()> {
     print_line(&serde_json::to_value(hub)?);
-    tracing::info!("the hub moves nothing until an operator runs `drover hub resume`");
+    tracing::info!("the hub sends no changes to clusters until an operator runs `drover hub resume`");
     Ok(())
 }
 
@@ -110,7 +110,7 @@ fn read_line() -> anyhow::Result<String> {
     Ok(line)
 }
 
-#[allow(clippy::print_stdout, reason = "the one thing that goes to stdout")]
+#[allow(clippy::print_stdout, reason = "the only output on stdout")]
 fn print_line(line: &serde_json::Value) {
     println!("{line}");
 }
@@ -127,7 +127,7 @@ fn log_to_stderr(format: LogFormat) {
     }
 }
 
-/// Asks the kernel to kill this process when its parent ends, however that ends.
+/// Asks the kernel to kill this process when its parent exits.
 #[allow(unsafe_code, reason = "there is no other way to ask the kernel")]
 fn die_with(parent: u32) {
     // SAFETY: both calls take plain numbers, touch no memory and cannot fail with these.
@@ -135,7 +135,7 @@ fn die_with(parent: u32) {
         libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL);
         libc::getppid()
     };
-    // The parent may have ended before the request: then somebody else has adopted this process.
+    // The parent may have exited before the call, in which case this process has been reparented.
     if u32::try_from(now) != Ok(parent) {
         std::process::exit(1);
     }

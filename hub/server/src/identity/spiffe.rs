@@ -1,22 +1,22 @@
-//! The names in certificates: `spiffe://<hub id>/cluster/<name>`, `spiffe://<hub id>/operator/<role>/<name>`
-//! and `spiffe://<hub id>/replica/<id>`.
+//! Formats and parses the SPIFFE IDs in client certificates.
+//!
+//! - `spiffe://<hub id>/cluster/<name>`
+//! - `spiffe://<hub id>/operator/<role>/<name>`
+//! - `spiffe://<hub id>/replica/<id>`
 
 use std::fmt;
 
 use proto_model::limits;
 
-/// What an operator may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Read and command.
+    /// May read and run commands.
     Admin,
-    /// Read.
+    /// May only read.
     Viewer,
 }
 
 impl Role {
-    /// The role as it stands in a certificate.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Admin => "admin",
@@ -38,30 +38,34 @@ impl std::str::FromStr for Role {
         match text {
             "admin" => Ok(Self::Admin),
             "viewer" => Ok(Self::Viewer),
-            other => Err(format!("`{other}` is no role; roles are admin and viewer")),
+            other => Err(format!("unknown role `{other}`; use admin or viewer")),
         }
     }
 }
 
-/// Whom a certificate of this hub names.
+/// The subject of a client certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Name {
     /// The spoke of a cluster.
     Cluster(String),
     /// A person or program that operates the hub.
     Operator {
-        /// What they may do.
         role: Role,
-        /// Who they are, for the audit trail.
+        /// Shown in the audit log.
         name: String,
     },
-    /// A replica of the hub, by its id.
     Replica(u64),
 }
 
 impl Name {
-    /// The name as a URI of the given hub.
-    #[must_use]
+    /// The cluster's or operator's name, or the replica's id in hexadecimal.
+    pub fn common_name(&self) -> String {
+        match self {
+            Self::Cluster(name) | Self::Operator { name, .. } => name.clone(),
+            Self::Replica(id) => format!("{id:016x}"),
+        }
+    }
+
     pub fn uri(&self, hub_id: &str) -> String {
         match self {
             Self::Cluster(name) => format!("spiffe://{hub_id}/cluster/{name}"),
@@ -70,14 +74,13 @@ impl Name {
         }
     }
 
-    /// Reads a URI. `None`: of another hub, or of a form that this hub never makes.
-    #[must_use]
+    /// `None` if the URI is malformed or belongs to another hub.
     pub fn parse(uri: &str, hub_id: &str) -> Option<Self> {
         let path = uri.strip_prefix("spiffe://")?.strip_prefix(hub_id)?.strip_prefix('/')?;
         let parts: Vec<&str> = path.split('/').collect();
         match parts.as_slice() {
-            ["cluster", name] if is_plain(name) => Some(Self::Cluster((*name).to_owned())),
-            ["operator", role, name] if is_plain(name) => {
+            ["cluster", name] if is_valid_name(name) => Some(Self::Cluster((*name).to_owned())),
+            ["operator", role, name] if is_valid_name(name) => {
                 Some(Self::Operator { role: role.parse().ok()?, name: (*name).to_owned() })
             }
             ["replica", id] if id.len() == 16 => u64::from_str_radix(id, 16).ok().map(Self::Replica),
@@ -86,10 +89,8 @@ impl Name {
     }
 }
 
-/// Whether a text can stand as the last part of a URI: letters, digits, `-`, `.` and `_`, neither
-/// empty nor longer than a cluster's name.
-#[must_use]
-pub fn is_plain(text: &str) -> bool {
+/// Whether `text` is valid as the last segment of a SPIFFE ID.
+pub fn is_valid_name(text: &str) -> bool {
     !text.is_empty()
         && text.len() <= limits::CLUSTER_NAME_BYTES_MAX
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
@@ -115,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_and_odd_names_are_nobody() {
+    fn rejects_foreign_and_malformed_ids() {
         for uri in [
             "spiffe://ab13/cluster/a",
             "spiffe://ab1/cluster/a",

@@ -1,185 +1,179 @@
-//! How the rest of the hub reaches the leader: bounded, and coalesced where only the newest counts.
+//! The handle through which other components send commands and reports to the leader loop.
+//!
+//! Both queues are bounded, and only the newest report per cluster and bundle is kept.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use hub_core::state::SessionId;
 use hub_core::state::command::{Act, Command};
+use parking_lot::Mutex;
 use proto_model::{Report, limits};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tonic::Status;
 
-use super::Answer;
-use super::publisher::{Missing, Prepared};
+use super::Responder;
+use super::publisher::{MissingRenderings, PreparedCommit};
 
-/// What was done.
+/// The result of an applied command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Done {
-    /// Index of the entry.
-    pub index: u64,
-    /// What was done, for operators.
-    pub message: String,
+pub(crate) struct CommandOutput {
+    /// Index of the log entry.
+    pub(crate) index: u64,
+    /// The result, for operators.
+    pub(crate) message: String,
 }
 
-/// Why something was not done.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
-    /// Too much waits already.
-    #[error("too many commands wait at the hub; try again in a moment")]
+pub(crate) enum CommandError {
+    #[error("the hub's command queue is full; try again in a moment")]
     Busy,
-    /// The hub is going away.
     #[error("the hub is stopping; try again")]
     Stopped,
-    /// Nobody knows what became of it.
-    #[error("the hub has no leader at the moment, or is changing it; try again")]
-    Leaderless,
-    /// It cannot be done, in words that say what to do next.
+    /// The command may or may not have been applied.
+    #[error("the hub has no leader, or an election is in progress; try again")]
+    NoLeader,
+    /// Fleet rejected the command; the message is for operators.
     #[error("{0}")]
-    Because(String),
+    Rejected(String),
 }
 
-/// Something for the leader.
-pub(super) enum Ask {
-    Command(Command, Answer),
-    Operate(Act, Answer),
-    Prepared(Arc<Prepared>),
+impl From<CommandError> for Status {
+    fn from(error: CommandError) -> Self {
+        match error {
+            CommandError::Rejected(reason) => Self::failed_precondition(reason),
+            other => Self::unavailable(other.to_string()),
+        }
+    }
+}
+
+pub(super) enum LeaderRequest {
+    Command(Command, Responder),
+    Operate(Act, Responder),
+    Publish(Arc<PreparedCommit>),
     Forget(String),
     StopPlanning,
 }
 
-/// How the rest of the hub reaches the leader.
 #[derive(Clone)]
-pub struct Handle {
-    asks: mpsc::Sender<Ask>,
-    reports: Arc<Reports>,
-    missing: watch::Receiver<Missing>,
-    leading: watch::Receiver<Option<u64>>,
+pub(crate) struct LeaderHandle {
+    requests: mpsc::Sender<LeaderRequest>,
+    reports: Arc<ReportQueue>,
+    missing: watch::Receiver<MissingRenderings>,
+    terms: watch::Receiver<Option<u64>>,
 }
 
-impl Handle {
+impl LeaderHandle {
     pub(super) fn new(
-        missing: watch::Receiver<Missing>,
-        leading: watch::Receiver<Option<u64>>,
-    ) -> (Self, mpsc::Receiver<Ask>, Arc<Reports>) {
-        let (asks, taken) = mpsc::channel(limits::ASKS_WAITING_MAX);
-        let reports = Arc::new(Reports::default());
-        (Self { asks, reports: Arc::clone(&reports), missing, leading }, taken, reports)
+        missing: watch::Receiver<MissingRenderings>,
+        terms: watch::Receiver<Option<u64>>,
+    ) -> (Self, mpsc::Receiver<LeaderRequest>, Arc<ReportQueue>) {
+        let (requests, receiver) = mpsc::channel(limits::ASKS_WAITING_MAX);
+        let reports = Arc::new(ReportQueue::default());
+        (Self { requests, reports: Arc::clone(&reports), missing, terms }, receiver, reports)
     }
 
-    /// How often this replica has begun to lead, while it does: who reads sources does so once for each.
-    #[must_use]
-    pub fn leading(&self) -> watch::Receiver<Option<u64>> {
-        self.leading.clone()
+    /// `Some(n)` during this replica's nth term as leader, otherwise `None`.
+    pub(crate) fn terms(&self) -> watch::Receiver<Option<u64>> {
+        self.terms.clone()
     }
 
-    /// Brings a command into the log.
-    ///
-    /// # Errors
-    /// Fleet refused it, or the hub stops.
-    pub async fn command(&self, command: Command) -> Result<Done, Refused> {
-        self.ask(|answer| Ask::Command(command, answer)).await
+    /// Proposes a command and waits until it is applied.
+    pub(crate) async fn command(&self, command: Command) -> Result<CommandOutput, CommandError> {
+        self.call(|responder| LeaderRequest::Command(command, responder)).await
     }
 
-    /// Brings an operator's act into the log.
-    ///
-    /// # Errors
-    /// Fleet refused it, too much waits, or the hub stops.
-    pub async fn operate(&self, act: Act) -> Result<Done, Refused> {
-        self.ask(|answer| Ask::Operate(act, answer)).await
+    /// Like [`Self::command`], but fails with `Busy` if too many operator requests are queued.
+    pub(crate) async fn operate(&self, act: Act) -> Result<CommandOutput, CommandError> {
+        self.call(|responder| LeaderRequest::Operate(act, responder)).await
     }
 
-    /// A source's head was read, and what is new of it rendered and stored.
-    ///
-    /// # Errors
-    /// The hub stops.
-    pub async fn prepared(&self, prepared: Arc<Prepared>) -> Result<(), Refused> {
-        self.asks.send(Ask::Prepared(prepared)).await.map_err(|_| Refused::Stopped)
+    /// Submits a rendered commit for publishing.
+    pub(crate) async fn prepared(&self, prepared: Arc<PreparedCommit>) -> Result<(), CommandError> {
+        self.requests.send(LeaderRequest::Publish(prepared)).await.map_err(|_| CommandError::Stopped)
     }
 
-    /// What was read of a source under this name is not published any more.
-    pub async fn forget(&self, source: &str) {
-        // A leader that is gone publishes nothing either.
-        let _ = self.asks.send(Ask::Forget(source.to_owned())).await;
+    /// Discards the commit last submitted for a source.
+    pub(crate) async fn forget(&self, source: &str) {
+        // A stopped loop publishes nothing, so the error does not matter.
+        let _ = self.requests.send(LeaderRequest::Forget(source.to_owned())).await;
     }
 
-    /// What is to be rendered beside what sources have prepared, whenever it changes.
-    #[must_use]
-    pub fn missing(&self) -> watch::Receiver<Missing> {
+    /// The additional renderings that the publisher needs from each source.
+    pub(crate) fn missing(&self) -> watch::Receiver<MissingRenderings> {
         self.missing.clone()
     }
 
-    /// A spoke holds more than this hub ever said: nothing is planned from here on.
-    pub async fn stop_planning(&self) {
-        // A leader that is gone plans nothing either.
-        let _ = self.asks.send(Ask::StopPlanning).await;
+    /// Stops all planning, because a spoke has a newer generation than this hub ever issued.
+    pub(crate) async fn stop_planning(&self) {
+        // A stopped loop plans nothing, so the error does not matter.
+        let _ = self.requests.send(LeaderRequest::StopPlanning).await;
     }
 
-    /// Brings a report to the leader; waits while too many wait there.
-    pub async fn report(&self, cluster: &str, session: SessionId, report: Report, at: Instant) {
+    /// Queues a report; waits while the queue is full.
+    pub(crate) async fn report(&self, cluster: &str, session: SessionId, report: Report, at: Instant) {
         self.reports.put(cluster, session, report, at).await;
     }
 
-    async fn ask(&self, ask: impl FnOnce(Answer) -> Ask) -> Result<Done, Refused> {
-        let (answer, answered) = oneshot::channel();
-        self.asks.send(ask(answer)).await.map_err(|_| Refused::Stopped)?;
-        answered.await.map_err(|_| Refused::Stopped)?
+    async fn call(&self, request: impl FnOnce(Responder) -> LeaderRequest) -> Result<CommandOutput, CommandError> {
+        let (responder, response) = oneshot::channel();
+        self.requests.send(request(responder)).await.map_err(|_| CommandError::Stopped)?;
+        response.await.map_err(|_| CommandError::Stopped)?
     }
 }
 
-type Waiting = BTreeMap<(String, String), Waits>;
+type PendingReports = BTreeMap<(String, String), PendingReport>;
 
-/// A report that waits.
-pub(super) struct Waits {
-    /// The session in which it holds.
+pub(super) struct PendingReport {
     pub(super) session: SessionId,
     pub(super) report: Report,
-    /// When the oldest news arrived that was not told.
+    /// When the oldest report that this one replaced arrived.
     pub(super) since: Instant,
 }
 
-/// Reports on their way to the leader: one for each cluster and bundle, the newest.
+/// The newest pending report for each cluster and bundle.
 #[derive(Default)]
-pub(super) struct Reports {
-    waiting: Mutex<Waiting>,
-    some: Notify,
-    room: Notify,
+pub(super) struct ReportQueue {
+    pending: Mutex<PendingReports>,
+    queued: Notify,
+    capacity: Notify,
 }
 
-impl Reports {
+impl ReportQueue {
     async fn put(&self, cluster: &str, session: SessionId, report: Report, at: Instant) {
         loop {
-            // Registered before the look, so that room made in between is not missed.
-            let room = self.room.notified();
+            // Register before checking, so that a `take` in between is not missed.
+            let capacity = self.capacity.notified();
             {
-                let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut pending = self.pending.lock();
                 let key = (cluster.to_owned(), report.bundle.clone());
-                let known = waiting.get(&key).map(|known| (known.session, known.since));
+                let known = pending.get(&key).map(|known| (known.session, known.since));
                 if known.is_some_and(|(known, _)| known > session) {
                     return;
                 }
-                if known.is_some() || waiting.len() < limits::REPORTS_WAITING_MAX {
+                if known.is_some() || pending.len() < limits::REPORTS_WAITING_MAX {
                     let since = known.map_or(at, |(_, since)| since);
-                    waiting.insert(key, Waits { session, report, since });
-                    self.some.notify_one();
+                    pending.insert(key, PendingReport { session, report, since });
+                    self.queued.notify_one();
                     return;
                 }
             }
-            room.await;
+            capacity.await;
         }
     }
 
-    /// All that wait.
-    pub(super) fn take(&self) -> Waiting {
-        let taken = std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
-        if !taken.is_empty() {
-            self.room.notify_waiters();
+    pub(super) fn take(&self) -> PendingReports {
+        let drained = std::mem::take(&mut *self.pending.lock());
+        if !drained.is_empty() {
+            self.capacity.notify_waiters();
         }
-        taken
+        drained
     }
 
-    /// Resolves once some wait.
-    pub(super) async fn some(&self) {
-        self.some.notified().await;
+    /// Resolves when a report has been queued.
+    pub(super) async fn queued(&self) {
+        self.queued.notified().await;
     }
 }
 
@@ -210,25 +204,25 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_newest_report_of_a_pair_wins() {
-        let reports = Reports::default();
+    async fn keeps_newest_report_per_cluster_and_bundle() {
+        let reports = ReportQueue::default();
         let now = Instant::now();
         let session = |number| SessionId { incarnation: 1, number };
         reports.put("a", session(2), report("main/x", 1), now).await;
         reports.put("a", session(2), report("main/x", 2), now).await;
-        // One that another replica brought late.
+        // A report from an older session, forwarded late by another replica.
         reports.put("a", session(1), report("main/x", 3), now).await;
         reports.put("b", session(1), report("main/x", 1), now).await;
-        reports.some().await;
-        let taken = reports.take();
-        assert_eq!(taken.len(), 2);
-        assert_eq!(taken[&("a".into(), "main/x".into())].report.generation, 2);
+        reports.queued().await;
+        let drained = reports.take();
+        assert_eq!(drained.len(), 2);
+        assert_eq!(drained[&("a".into(), "main/x".into())].report.generation, 2);
         assert!(reports.take().is_empty());
     }
 
     #[tokio::test]
-    async fn a_full_queue_makes_newcomers_wait_but_takes_news_of_what_it_holds() {
-        let reports = Arc::new(Reports::default());
+    async fn full_queue_blocks_new_keys_but_accepts_updates() {
+        let reports = Arc::new(ReportQueue::default());
         let (now, session) = (Instant::now(), SessionId::default());
         for n in 0..limits::REPORTS_WAITING_MAX {
             reports.put(&format!("c{n}"), session, report("main/x", 1), now).await;

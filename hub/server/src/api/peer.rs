@@ -1,0 +1,186 @@
+//! Implements the gRPC service that replicas call on each other.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use hub_core::state::Cluster;
+use hub_core::state::command::{Command, Entry};
+use prost::Message as _;
+use proto_model::limits;
+use proto_wire::control::DiffRequest;
+use proto_wire::peer::command_response::Outcome;
+use proto_wire::peer::peer_server::Peer;
+use proto_wire::peer::{
+    AskRequest, AskResponse, Body, ChangeRequest, ChangeResponse, CommandRequest, CommandResponse, Digests, Done,
+    HookRequest, HookResponse, IndexRequest, IndexResponse, LogMessage, Memory, PutResponse, ReadyRequest,
+    ReadyResponse, RememberRequest, ReportRequest, ReportResponse,
+};
+use tokio::sync::mpsc;
+use tokio_stream::StreamExt as _;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Request, Response, Status, Streaming};
+
+use super::{LiveDiffs, auth, webhooks};
+use crate::leader::{CommandError, LeaderHandle};
+use crate::replicas::{BodySync, Replicas, StatusSync, bodies, report_codec};
+use crate::sources::Triggers;
+use crate::storage::{BodyCache, LogReader};
+
+pub(crate) struct PeerService {
+    replicas: Replicas,
+    bodies: Arc<BodyCache>,
+    leader: LeaderHandle,
+    body_sync: BodySync,
+    status_sync: StatusSync,
+    diffs: LiveDiffs,
+    triggers: Arc<Triggers>,
+    log: LogReader,
+}
+
+impl PeerService {
+    pub(crate) fn new(
+        replicas: Replicas,
+        bodies: Arc<BodyCache>,
+        leader: LeaderHandle,
+        body_sync: BodySync,
+        status_sync: StatusSync,
+        diffs: LiveDiffs,
+        triggers: Arc<Triggers>,
+    ) -> Self {
+        Self { log: replicas.log(), replicas, bodies, leader, body_sync, status_sync, diffs, triggers }
+    }
+
+    /// Rejects calls that only the leader can serve. The caller then looks up the current leader.
+    fn require_leader(&self) -> Result<(), Status> {
+        if self.replicas.is_leader() { Ok(()) } else { Err(Status::unavailable("this replica is not the leader")) }
+    }
+}
+
+type RpcResult<T> = Result<Response<T>, Status>;
+
+#[tonic::async_trait]
+impl Peer for PeerService {
+    async fn log(&self, request: Request<LogMessage>) -> RpcResult<LogMessage> {
+        let from = auth::require_member(&request, &self.replicas)?;
+        let LogMessage { message, to } = request.into_inner();
+        if to != self.replicas.own_id() {
+            return Err(Status::unavailable("this address belongs to a different replica"));
+        }
+        let answer = self.replicas.handle_raft_message(from, &message).await;
+        let message = answer.ok_or_else(|| {
+            Status::invalid_argument("invalid Raft message, or its sender does not match the certificate")
+        })?;
+        Ok(Response::new(LogMessage { message: message.into(), to: from }))
+    }
+
+    async fn lacks(&self, request: Request<Digests>) -> RpcResult<Digests> {
+        auth::require_member(&request, &self.replicas)?;
+        let digests = bodies::decode_digests(request.get_ref())?;
+        // Pin the bodies until the entry that references them arrives.
+        self.bodies.pin(digests.iter().copied());
+        let cache = Arc::clone(&self.bodies);
+        let missing = tokio::task::spawn_blocking(move || cache.store().missing(digests)).await;
+        let missing = missing.map_err(|_| Status::internal("checking for missing bodies panicked"))?;
+        let missing = missing.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(Response::new(bodies::encode_digests(&missing)))
+    }
+
+    async fn put(&self, request: Request<Streaming<Body>>) -> RpcResult<PutResponse> {
+        auth::require_member(&request, &self.replicas)?;
+        bodies::store(Arc::clone(&self.bodies), request.into_inner()).await?;
+        Ok(Response::new(PutResponse {}))
+    }
+
+    type FetchStream = std::pin::Pin<Box<dyn tokio_stream::Stream<Item = Result<Body, Status>> + Send>>;
+
+    async fn fetch(&self, request: Request<Digests>) -> RpcResult<Self::FetchStream> {
+        auth::require_member(&request, &self.replicas)?;
+        let digests = bodies::decode_digests(request.get_ref())?;
+        let found = bodies::read(Arc::clone(&self.bodies), digests);
+        Ok(Response::new(Box::pin(ReceiverStream::new(found).map(Ok))))
+    }
+
+    async fn ready(&self, request: Request<ReadyRequest>) -> RpcResult<ReadyResponse> {
+        auth::require_member(&request, &self.replicas)?;
+        let applied_index = self.log.state().index;
+        let missing = self.body_sync.check_missing().await as u64;
+        Ok(Response::new(ReadyResponse { applied_index, missing }))
+    }
+
+    async fn index(&self, request: Request<IndexRequest>) -> RpcResult<IndexResponse> {
+        auth::require_member(&request, &self.replicas)?;
+        self.require_leader()?;
+        Ok(Response::new(IndexResponse { applied_index: self.log.state().index }))
+    }
+
+    async fn command(&self, request: Request<CommandRequest>) -> RpcResult<CommandResponse> {
+        auth::require_member(&request, &self.replicas)?;
+        self.require_leader()?;
+        let entry =
+            Entry::decode(&request.get_ref().entry).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let [command] = <[Command; 1]>::try_from(entry.commands)
+            .map_err(|_| Status::invalid_argument("expected exactly one command"))?;
+        let done = match command {
+            Command::Operator(act) => self.leader.operate(act).await,
+            other => self.leader.command(other).await,
+        };
+        let outcome = match done {
+            Ok(done) => Outcome::Done(Done { applied_index: done.index, message: done.message }),
+            Err(CommandError::Rejected(reason)) => Outcome::Refused(reason),
+            Err(other) => return Err(Status::unavailable(other.to_string())),
+        };
+        Ok(Response::new(CommandResponse { outcome: Some(outcome) }))
+    }
+
+    async fn report(&self, request: Request<ReportRequest>) -> RpcResult<ReportResponse> {
+        auth::require_member(&request, &self.replicas)?;
+        self.require_leader()?;
+        let now = Instant::now();
+        for one in &request.get_ref().reports {
+            let (session, report) = report_codec::decode(one)?;
+            let state = self.log.state();
+            let last = state.fleet().clusters.get(&one.cluster).map(Cluster::session_id);
+            let Some(session) = session.or(last) else { continue };
+            self.leader.report(&one.cluster, session, report, now).await;
+        }
+        Ok(Response::new(ReportResponse {}))
+    }
+
+    async fn change(&self, request: Request<ChangeRequest>) -> RpcResult<ChangeResponse> {
+        auth::require_member(&request, &self.replicas)?;
+        self.require_leader()?;
+        let ChangeRequest { replica, address } = request.into_inner();
+        let address = Some(address).filter(|address| !address.is_empty());
+        let refused = match self.replicas.change_membership(replica, address.as_deref()).await {
+            Ok(()) => String::new(),
+            Err(status) if status.code() == Code::FailedPrecondition => status.message().to_owned(),
+            Err(status) => return Err(status),
+        };
+        Ok(Response::new(ChangeResponse { refused }))
+    }
+
+    type RememberStream = ReceiverStream<Result<Memory, Status>>;
+
+    async fn remember(&self, request: Request<RememberRequest>) -> RpcResult<Self::RememberStream> {
+        auth::require_member(&request, &self.replicas)?;
+        let (out, updates) = mpsc::channel(1);
+        tokio::spawn(self.status_sync.clone().send(out));
+        Ok(Response::new(ReceiverStream::new(updates)))
+    }
+
+    async fn hook(&self, request: Request<HookRequest>) -> RpcResult<HookResponse> {
+        auth::require_member(&request, &self.replicas)?;
+        self.require_leader()?;
+        webhooks::handle_forwarded(&self.triggers, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn ask(&self, request: Request<AskRequest>) -> RpcResult<AskResponse> {
+        auth::require_member(&request, &self.replicas)?;
+        let diff = DiffRequest::decode(request.into_inner().request);
+        let diff = diff.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let response = self.diffs.diff_local(&diff).await?;
+        Ok(Response::new(AskResponse { response: response.encode_to_vec().into() }))
+    }
+}
+
+const _: () = assert!(limits::RELAYED_REPORTS_MAX * limits::SYNC_REPORT_BYTES_MAX < limits::REPLICA_MESSAGE_BYTES_MAX);

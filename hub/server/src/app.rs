@@ -1,0 +1,385 @@
+//! Constructs, starts and stops one hub replica. No other module sees all of its components.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context as _, anyhow};
+use futures::future::select_all;
+use hub_core::state::Fleet;
+use hub_git::Fetcher;
+use hub_raft::Options;
+use hub_render::{Charts, Programs, Renderer, Tool};
+use hub_store::{SealingKey, Store};
+use proto_model::limits;
+use proto_model::token::is_address;
+use proto_wire::control::control_server::ControlServer;
+use proto_wire::enroll::enroll_server::EnrollServer;
+use proto_wire::peer::admission_server::AdmissionServer;
+use proto_wire::peer::peer_server::PeerServer;
+use proto_wire::sync::sync_server::SyncServer;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, spawn_blocking};
+use tonic::service::Routes;
+use tonic::service::interceptor::InterceptedService;
+use tracing::{info, warn};
+
+use crate::api::{self, ControlService, EnrollService, LiveDiffs, PeerService, SyncService, WebhookServer, auth};
+use crate::args::Run;
+use crate::identity::{Authority, Identity, hosts};
+use crate::leader::{LeaderHandle, LeaderLoop, MembershipManager};
+use crate::metrics::Metrics;
+use crate::rendering::RenderService;
+use crate::replicas::{BodySync, PeerConnections, Replicas, StatusSync, consistency};
+use crate::runtime::StopSignal;
+use crate::sources::{self, SourceService};
+use crate::spokes::SpokeServer;
+use crate::status::StatusStore;
+use crate::storage::{BodyCache, Dir, LogReader, Raft, Replicated, gc, write_durably};
+use crate::tls::{self, Acceptor, Certificate};
+
+/// The handles from which the services are built. Each service receives only the ones it uses.
+#[derive(Clone)]
+struct Hub {
+    identity: Arc<Identity>,
+    raft: Raft,
+    replicas: Replicas,
+    bodies: Arc<BodyCache>,
+    status: Arc<StatusStore>,
+    leader: LeaderHandle,
+    metrics: Arc<Metrics>,
+    stop: StopSignal,
+}
+
+/// The services that are used by both a gRPC service and a background task.
+#[derive(Clone)]
+struct Services {
+    spokes: Arc<SpokeServer>,
+    sources: Arc<SourceService>,
+    body_sync: BodySync,
+    status_sync: StatusSync,
+}
+
+/// How long to wait for the log to report why it stopped.
+const STOP_REASON_WAIT: Duration = Duration::from_secs(1);
+
+/// Resolves with the reason when the log stops.
+async fn log_ended(mut stopped: watch::Receiver<Option<Arc<str>>>) -> String {
+    match stopped.wait_for(Option::is_some).await.as_deref() {
+        Ok(Some(reason)) => format!("the Raft log stopped: {reason}"),
+        _ => "the Raft log stopped".into(),
+    }
+}
+
+/// A running replica.
+pub struct Running {
+    address: SocketAddr,
+    metrics_address: Option<SocketAddr>,
+    hooks_address: Option<SocketAddr>,
+    hub: Hub,
+    stop: watch::Sender<bool>,
+    acceptor: JoinHandle<()>,
+    leader: JoinHandle<String>,
+    tasks: Vec<JoinHandle<()>>,
+    /// The lock on the data directory.
+    _lock: std::fs::File,
+}
+
+impl Running {
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    pub fn metrics_address(&self) -> Option<SocketAddr> {
+        self.metrics_address
+    }
+
+    pub fn hooks_address(&self) -> Option<SocketAddr> {
+        self.hooks_address
+    }
+
+    pub fn hub_id(&self) -> &str {
+        &self.hub.identity.hub.hub_id
+    }
+
+    pub fn metrics(&self) -> &Metrics {
+        &self.hub.metrics
+    }
+
+    /// Resolves with the reason when the replica fails.
+    pub async fn failed(&mut self) -> String {
+        const BUG: &str = "this is a bug in drover-hub; see the log for details";
+        let mut log = pin!(log_ended(self.hub.raft.stopped()));
+        let ended = tokio::select! {
+            biased;
+            reason = &mut log => return reason,
+            result = &mut self.leader => match result {
+                Ok(reason) => reason,
+                Err(_) => format!("the leader loop panicked; {BUG}"),
+            },
+            _ = &mut self.acceptor => format!("the connection acceptor exited; {BUG}"),
+            _ = select_all(&mut self.tasks) => format!("a background task exited; {BUG}"),
+        };
+        // When the log stops, other tasks exit too and may be noticed first, but only the log knows the cause.
+        tokio::time::timeout(STOP_REASON_WAIT, log).await.unwrap_or(ended)
+    }
+
+    /// Redirects spokes to other replicas, drains connections and closes the log.
+    pub async fn stop(self) {
+        info!("stopping");
+        self.stop.send_replace(true);
+        if !self.acceptor.is_finished() {
+            let _ = self.acceptor.await;
+        }
+        for task in &self.tasks {
+            task.abort();
+        }
+        self.leader.abort();
+        self.hub.raft.shutdown().await;
+    }
+}
+
+/// Starts a replica in an initialized directory. It is serving when this returns.
+pub async fn start(args: Run) -> anyhow::Result<Running> {
+    start_with(args, Fetcher::default()).await
+}
+
+/// Like [`start`], with a custom fetcher, for programs whose `main` is not that of `drover-hub`.
+pub async fn start_with(args: Run, fetcher: Fetcher) -> anyhow::Result<Running> {
+    let fetcher = fetcher.private(&args.dir);
+    let dir = Dir::new(&args.dir);
+    let (lock, identity, store) = spawn_blocking({
+        let dir = dir.clone();
+        move || open(&dir)
+    })
+    .await
+    .map_err(|_| anyhow!("opening the data directory panicked"))??;
+    let listener = listen(&dir, args.listen).await?;
+    let address = listener.local_addr()?;
+    let addresses = advertised(&identity.hub.advertise, address);
+    let fleet = Replicated::new(Fleet::new(&identity.hub.hub_id));
+    let peers = PeerConnections::new(Arc::clone(&identity.authority));
+    let options = Options { timeouts: args.timeouts.into(), ..Options::default() };
+    let raft = Raft::open(&dir.raft(), fleet, peers.clone(), options).await?;
+    sources::check_root(LogReader::new(&raft).state().fleet(), &args)?;
+    let replicas = Replicas::new(raft.clone(), peers, addresses);
+    let metrics = Arc::new(Metrics::default());
+    let bodies = Arc::new(BodyCache::new(Arc::new(store)));
+    let status = Arc::new(StatusStore::new(Arc::clone(&bodies)));
+    let (leader_loop, leader) =
+        LeaderLoop::new(raft.clone(), replicas.clone(), Arc::clone(&bodies), Arc::clone(&status), Arc::clone(&metrics));
+    let (stop, stopped) = watch::channel(false);
+    let identity = Arc::new(identity);
+    let hub = Hub { identity, raft, replicas, bodies, status, leader, metrics, stop: stopped.clone() };
+    let services = hub.services(renderer(&args, &dir));
+    let metrics_address = match args.metrics {
+        Some(address) => {
+            let serving = api::metrics::serve(Arc::clone(&hub.metrics), address, stopped.clone());
+            Some(serving.await.with_context(|| format!("serve metrics on {address}"))?)
+        }
+        None => None,
+    };
+    let hooks_address = match args.hooks {
+        Some(address) => Some(hub.webhooks(&services).serve(address, args.hooks_tls.clone()).await?),
+        None => None,
+    };
+    let leader = tokio::spawn(leader_loop.run());
+    let (tls, renewal) = certificates(&hub.identity)?;
+    let (routes, metrics) = (hub.routes(&services)?, Arc::clone(&hub.metrics));
+    let acceptor = Acceptor::new(tls, &hub.identity.hub.hub_id, routes, tls::Limits::default(), metrics);
+    let mut tasks = vec![tokio::spawn(renewal)];
+    tasks.extend(hub.spawn_tasks(&services));
+    tasks.push(tokio::spawn(sources::run(services.sources, dir, args, fetcher)));
+    let acceptor = tokio::spawn(acceptor.serve(listener, stopped));
+    info!(%address, hub_id = hub.identity.hub.hub_id, "serving");
+    Ok(Running { address, metrics_address, hooks_address, hub, stop, acceptor, leader, tasks, _lock: lock })
+}
+
+/// Locks the directory, retrying briefly: a child that the previous process was forking may still hold the lock.
+fn lock_dir(dir: &Dir) -> io::Result<std::fs::File> {
+    const WAIT: Duration = Duration::from_millis(50);
+    let mut remaining = Duration::from_secs(limits::CLAIM_SECS_MAX);
+    loop {
+        match dir.lock() {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock && !remaining.is_zero() => {
+                remaining = remaining.saturating_sub(WAIT);
+                std::thread::sleep(WAIT);
+            }
+            result => return result,
+        }
+    }
+}
+
+fn open(dir: &Dir) -> anyhow::Result<(std::fs::File, Identity, Store)> {
+    // Check before locking, because the lock file would make an empty directory non-empty.
+    crate::identity::HubFile::load(dir)?;
+    let lock = lock_dir(dir).with_context(|| format!("lock {}", dir.root().display()))?;
+    let identity = Identity::load(dir, &SealingKey::load(&dir.sealing_key())?)?;
+    let store = Store::open(&dir.bodies(), SealingKey::load(&dir.sealing_key())?)?;
+    Ok((lock, identity, store))
+}
+
+/// Retries for binding the port of the previous start.
+const PORT_TRIES: u32 = 20;
+const PORT_WAIT: Duration = Duration::from_millis(100);
+
+/// Binds the listener. Port 0 reuses the port of the previous start if possible, so that spokes find the hub again.
+async fn listen(dir: &Dir, wanted: SocketAddr) -> anyhow::Result<TcpListener> {
+    if wanted.port() != 0 {
+        return TcpListener::bind(wanted).await.with_context(|| format!("listen on {wanted}"));
+    }
+    let last = std::fs::read_to_string(dir.port()).ok();
+    if let Some(port) = last.and_then(|text| text.trim().parse::<u16>().ok()) {
+        let previous = SocketAddr::new(wanted.ip(), port);
+        for _ in 0..PORT_TRIES {
+            match TcpListener::bind(previous).await {
+                Ok(listener) => return Ok(listener),
+                // The port may be in use only briefly, and spokes know no other.
+                Err(error) if error.kind() == io::ErrorKind::AddrInUse => tokio::time::sleep(PORT_WAIT).await,
+                Err(error) => return Err(error).with_context(|| format!("listen on {previous}")),
+            }
+        }
+        warn!(address = %previous, "the port of the previous start is in use; choosing another");
+    }
+    let listener = TcpListener::bind(wanted).await.with_context(|| format!("listen on {wanted}"))?;
+    let port = listener.local_addr()?.port();
+    write_durably(&dir.port(), port.to_string().as_bytes())
+        .with_context(|| format!("write {}", dir.port().display()))?;
+    Ok(listener)
+}
+
+/// The advertised addresses, with port 0 replaced by the bound port.
+fn advertised(addresses: &[String], bound: SocketAddr) -> Vec<String> {
+    addresses
+        .iter()
+        .map(|address| match address.strip_suffix(":0") {
+            Some(host) => format!("{host}:{}", bound.port()),
+            None => address.clone(),
+        })
+        .filter(|address| is_address(address))
+        .collect()
+}
+
+type Renewal = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
+
+fn certificates(identity: &Identity) -> anyhow::Result<(Arc<rustls::ServerConfig>, Renewal)> {
+    let authority: &Arc<Authority> = &identity.authority;
+    let hosts = hosts(&identity.hub.advertise)?;
+    let (certificate, renew_at) = Certificate::make(authority, &hosts, SystemTime::now())?;
+    let tls = tls::config(authority, Arc::clone(&certificate))?;
+    Ok((tls, Box::pin(certificate.keep_current(Arc::clone(authority), hosts, renew_at))))
+}
+
+impl Hub {
+    fn services(&self, renderer: Renderer) -> Services {
+        let Self { replicas, bodies, metrics, stop, .. } = self.clone();
+        let rendering = Arc::new(RenderService::new(renderer, replicas.log(), bodies, metrics, stop));
+        let Self { replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
+        let sources = Arc::new(SourceService::new(rendering, replicas.log(), bodies, status, leader, metrics, stop));
+        let Self { identity, replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
+        let spokes = Arc::new(SpokeServer::new(identity, bodies, status, replicas, leader, metrics, stop));
+        let Self { replicas, bodies, status, metrics, stop, .. } = self.clone();
+        let body_sync = BodySync::new(bodies, replicas.clone(), metrics, stop.clone());
+        Services { spokes, sources, body_sync, status_sync: StatusSync::new(status, replicas, stop) }
+    }
+
+    fn webhooks(&self, services: &Services) -> WebhookServer {
+        WebhookServer::new(services.sources.triggers(), self.replicas.clone(), self.metrics.clone(), self.stop.clone())
+    }
+
+    /// Starts the tasks that every replica runs, whether or not it is the leader.
+    fn spawn_tasks(&self, services: &Services) -> [JoinHandle<()>; 6] {
+        let Self { raft, replicas, bodies, status, leader, metrics, stop, .. } = self.clone();
+        let membership = MembershipManager::new(raft, replicas, status, bodies, leader, metrics, stop);
+        let Self { replicas, bodies, status, metrics, stop, .. } = self.clone();
+        let registry = services.spokes.registry();
+        [
+            tokio::spawn(services.spokes.clone().dispatch()),
+            tokio::spawn(gc::run(replicas.log(), bodies, stop.clone())),
+            tokio::spawn(services.body_sync.clone().run(move || registry.wake_all())),
+            tokio::spawn(services.status_sync.clone().run()),
+            tokio::spawn(membership.run()),
+            tokio::spawn(consistency::run(replicas, status, metrics, stop)),
+        ]
+    }
+
+    /// All gRPC services, which share one port.
+    fn routes(&self, services: &Services) -> anyhow::Result<Routes> {
+        let diffs = LiveDiffs::new(self.status.clone(), services.spokes.registry(), self.replicas.clone());
+        let Self { identity, replicas, leader, metrics, .. } = self.clone();
+        let enroll = Arc::new(EnrollService::new(identity, replicas, leader, metrics));
+        let Self { identity, replicas, bodies, status, leader, stop, .. } = self.clone();
+        let control = ControlService::new(identity, bodies, status, replicas, leader, diffs.clone(), stop);
+        let Self { replicas, bodies, leader, .. } = self.clone();
+        let Services { sources, body_sync, status_sync, .. } = services.clone();
+        let peer = PeerService::new(replicas, bodies, leader, body_sync, status_sync, diffs, sources.triggers());
+        let reflection = tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(proto_wire::DESCRIPTORS)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            .build_v1()
+            .context("build the gRPC reflection service")?;
+        let (reporter, health) = tonic_health::server::health_reporter();
+        tokio::spawn(async move {
+            reporter.set_serving::<ControlServer<ControlService>>().await;
+            reporter.set_serving::<SyncServer<SyncService>>().await;
+            reporter.set_serving::<EnrollServer<EnrollService>>().await;
+        });
+        let sync = SyncServer::new(SyncService::new(services.spokes.clone()))
+            .max_decoding_message_size(limits::SYNC_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(limits::SYNC_MESSAGE_BYTES_MAX);
+        let peer = PeerServer::new(peer)
+            .max_decoding_message_size(limits::REPLICA_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(limits::REPLICA_MESSAGE_BYTES_MAX);
+        let mut routes = Routes::builder();
+        routes
+            .add_service(sync)
+            .add_service(
+                EnrollServer::from_arc(enroll.clone()).max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX),
+            )
+            .add_service(ControlServer::new(control).max_decoding_message_size(limits::CONTROL_MESSAGE_BYTES_MAX))
+            // Authorize in an interceptor, before a possibly large message is read.
+            .add_service(InterceptedService::new(peer, auth::only_replicas))
+            .add_service(AdmissionServer::from_arc(enroll).max_decoding_message_size(limits::ENROL_MESSAGE_BYTES_MAX))
+            .add_service(InterceptedService::new(reflection, auth::only_operators))
+            .add_service(health);
+        Ok(routes.routes())
+    }
+}
+
+fn renderer(args: &Run, dir: &Dir) -> Renderer {
+    let programs = Programs::new(hub_render::Options {
+        helm: args.helm.clone(),
+        kustomize: args.kustomize.clone(),
+        scratch: Some(dir.renderings()),
+        ..hub_render::Options::default()
+    });
+    for (tool, given) in [(Tool::Helm, &args.helm), (Tool::Kustomize, &args.kustomize)] {
+        // If no path was configured, a missing tool is reported only on the bundles that need it.
+        if let Some(problem) = given.as_ref().and_then(|_| programs.problem(tool)) {
+            tracing::warn!("bundles that need {tool} are held: {problem}");
+        }
+    }
+    for warning in programs.open_doors() {
+        tracing::warn!("{warning}");
+    }
+    let mut charts = Charts::in_folder(dir.charts());
+    if let Some(folder) = args.credentials_dir.clone() {
+        charts = charts.with_credentials(move |name| hub_git::access(&folder, name).map_err(|error| error.to_string()));
+    }
+    Renderer { kube_version: args.kube_version.clone(), programs: Arc::new(programs), charts }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn port_zero_is_replaced_by_bound_port() {
+        let bound = SocketAddr::from(([127, 0, 0, 1], 4711));
+        let addresses = ["hub.example.com:7443".to_owned(), "127.0.0.1:0".to_owned()];
+        assert_eq!(advertised(&addresses, bound), ["hub.example.com:7443", "127.0.0.1:4711"]);
+    }
+}

@@ -1,0 +1,146 @@
+//! Runs periodic membership upkeep on every replica.
+//!
+//! Each replica announces its address and stops if it was removed or its disk is failing. The leader also promotes
+//! learners and raises the feature level.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hub_core::state::command::Command;
+use hub_core::state::{LEVEL, agreed};
+use hub_raft::{ChangeError, Member};
+use proto_model::limits;
+use proto_wire::peer::ReadyRequest;
+use tonic::Response;
+use tracing::{debug, info, warn};
+
+use super::LeaderHandle;
+use crate::metrics::Metrics;
+use crate::replicas::{ReplicaId, Replicas, with_timeout};
+use crate::runtime::{StopSignal, stopping};
+use crate::status::StatusStore;
+use crate::storage::{BodyCache, LogReader, Raft};
+
+pub(crate) struct MembershipManager {
+    raft: Raft,
+    replicas: Replicas,
+    status: Arc<StatusStore>,
+    bodies: Arc<BodyCache>,
+    leader: LeaderHandle,
+    metrics: Arc<Metrics>,
+    stop: StopSignal,
+    log: LogReader,
+}
+
+impl MembershipManager {
+    pub(crate) fn new(
+        raft: Raft,
+        replicas: Replicas,
+        status: Arc<StatusStore>,
+        bodies: Arc<BodyCache>,
+        leader: LeaderHandle,
+        metrics: Arc<Metrics>,
+        stop: StopSignal,
+    ) -> Self {
+        Self { log: replicas.log(), raft, replicas, status, bodies, leader, metrics, stop }
+    }
+
+    pub(crate) async fn run(self) {
+        let mut interval = tokio::time::interval(Duration::from_millis(limits::TEND_MILLIS));
+        let mut stop = self.stop.clone();
+        loop {
+            tokio::select! {
+                () = stopping(&mut stop) => return,
+                _ = interval.tick() => {}
+            }
+            let members = self.replicas.members();
+            let voters = members.iter().filter(|member| member.votes).count();
+            self.metrics.voters.set(i64::try_from(voters).unwrap_or(i64::MAX));
+            self.metrics.recovering.set(i64::from(self.log.state().fleet().recovery.is_some()));
+            if self.raft.was_removed(self.replicas.own_id()) {
+                self.raft.end_as_removed();
+            }
+            self.check_disk(&members);
+            self.announce_address().await;
+            if self.replicas.is_leader() {
+                if let Err(error) = self.raft.finish_change().await {
+                    debug!(%error, "a membership change is still in progress");
+                }
+                self.raise_level(&members).await;
+                for learner in members.iter().filter(|member| !member.votes) {
+                    self.promote(learner, &members).await;
+                }
+            }
+        }
+    }
+
+    /// Stops this replica if its disk keeps failing and the others have a quorum. As leader it would block all
+    /// progress.
+    fn check_disk(&self, members: &[Member]) {
+        let grace = Duration::from_secs(limits::DISK_REFUSED_SECS_MAX);
+        if self.bodies.disk_failing_since().is_none_or(|since| since.elapsed() < grace) {
+            return;
+        }
+        let own_id = self.replicas.own_id();
+        let voters = members.iter().filter(|member| member.votes);
+        let reachable =
+            voters.clone().filter(|one| one.id != own_id && self.status.remote().progress(one.id).is_some());
+        if reachable.count() > voters.count() / 2 {
+            self.raft.end(DISK_FAILING);
+        }
+    }
+
+    /// Raises the feature level once every voter supports the new one.
+    async fn raise_level(&self, members: &[Member]) {
+        let own_id = self.replicas.own_id();
+        let supports = |id| if id == own_id { Some(LEVEL) } else { self.status.remote().level(id) };
+        let voters = members.iter().filter(|member| member.votes).map(|member| supports(member.id));
+        let Some(level) = agreed(self.log.state().fleet().level, voters) else { return };
+        match self.leader.command(Command::Level(level)).await {
+            Ok(_) => info!(level, "all replicas are upgraded; raised the feature level"),
+            Err(error) => debug!(%error, level, "cannot raise the feature level yet"),
+        }
+    }
+
+    /// Updates this replica's address in the membership list if it changed.
+    async fn announce_address(&self) {
+        let own_id = self.replicas.own_id();
+        let (members, address) = (self.replicas.members(), self.replicas.own_address());
+        let is_known = members.iter().any(|member| member.id == own_id && member.address == address);
+        // A replica that is still joining gets its address with its membership.
+        if is_known || members.iter().all(|member| member.id != own_id) {
+            return;
+        }
+        match self.replicas.change_membership(own_id, Some(&address)).await {
+            Ok(()) => info!(address, "announced this replica's address"),
+            Err(status) => debug!(reason = status.message(), "cannot announce this replica's address yet"),
+        }
+    }
+
+    /// Promotes a learner to voter once it has caught up on the log and has all bodies.
+    async fn promote(&self, learner: &Member, members: &[Member]) {
+        let own_id = self.replicas.own_id();
+        let last = members.iter().find(|member| member.id == own_id).and_then(|member| member.index);
+        let has_caught_up =
+            learner.index.zip(last).is_some_and(|(there, here)| there + limits::PROMOTE_BEHIND_MAX >= here);
+        if !has_caught_up {
+            return;
+        }
+        let Ok(mut client) = self.replicas.client(learner.id) else { return };
+        let Ok(ready) = with_timeout(client.ready(ReadyRequest {})).await.map(Response::into_inner) else { return };
+        let has_applied = learner.index.is_some_and(|index| ready.applied_index + limits::PROMOTE_BEHIND_MAX >= index);
+        if ready.missing > 0 || !has_applied {
+            return;
+        }
+        match self.raft.promote(learner.id).await {
+            Ok(()) => {
+                info!(replica = %ReplicaId(learner.id), "promoted a learner to voter")
+            }
+            Err(ChangeError::Busy | ChangeError::NotLeader) => {}
+            Err(error) => warn!(replica = %ReplicaId(learner.id), %error, "cannot promote a learner to voter"),
+        }
+    }
+}
+
+const DISK_FAILING: &str = "disk writes keep failing (see the errors above), and the other replicas have a quorum without this one; \
+         free up or replace the disk, then restart";

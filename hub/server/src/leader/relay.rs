@@ -1,0 +1,143 @@
+//! Forwards a follower's commands and reports to the leader.
+//!
+//! **Invariant:** a report is resent until this replica's own Fleet reflects it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hub_core::leader::proposals::is_news;
+use hub_core::state::SessionId;
+use hub_core::state::command::{Command, Entry};
+use proto_model::{Report, limits};
+use proto_wire::peer::command_response::Outcome;
+use proto_wire::peer::{CommandRequest, ReportRequest};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tonic::Status;
+use tracing::debug;
+
+use super::{CommandError, CommandOutput};
+use crate::replicas::{Replicas, report_codec, with_timeout};
+use crate::storage::{Applied, FleetState};
+
+/// A cluster and a bundle.
+type ReportKey = (String, String);
+
+struct PendingReport {
+    session: SessionId,
+    report: Arc<Report>,
+    /// When and to which leader it was last sent.
+    sent: Option<(Instant, u64)>,
+}
+
+impl PendingReport {
+    fn is_due(&self, to: u64) -> bool {
+        let interval = Duration::from_secs(limits::RELAY_AGAIN_SECS);
+        self.sent.is_none_or(|(at, leader)| leader != to || at.elapsed() >= interval)
+    }
+}
+
+pub(crate) struct Relay {
+    replicas: Replicas,
+    applied: watch::Receiver<Applied>,
+    /// Reports that this replica's Fleet does not reflect yet.
+    pending: BTreeMap<ReportKey, PendingReport>,
+    /// The log index at which all reports were last compared with Fleet.
+    checked_index: u64,
+}
+
+impl Relay {
+    pub(crate) fn new(replicas: Replicas, applied: watch::Receiver<Applied>) -> Self {
+        Self { replicas, applied, pending: BTreeMap::new(), checked_index: 0 }
+    }
+
+    /// Forwards a command and waits until this replica has applied it. After `NoLeader` the result is unknown, and the
+    /// caller may retry.
+    pub(crate) fn command(
+        &self,
+        to: u64,
+        command: Command,
+    ) -> impl Future<Output = Result<CommandOutput, CommandError>> + use<> {
+        let (replicas, mut applied) = (self.replicas.clone(), self.applied.clone());
+        async move {
+            let forward = async {
+                let done = forward_command(&replicas, to, command).await?;
+                let applied_here = applied.wait_for(|now| now.index >= done.index).await;
+                applied_here.map(|_| done).map_err(|_| CommandError::Stopped)
+            };
+            let limit = Duration::from_secs(limits::RELAY_SECS_MAX);
+            timeout(limit, forward).await.unwrap_or(Err(CommandError::NoLeader))
+        }
+    }
+
+    /// Queues reports for forwarding.
+    pub(crate) fn enqueue(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
+        for (cluster, session, report) in reports {
+            self.pending.insert((cluster, report.bundle.clone()), PendingReport { session, report, sent: None });
+        }
+    }
+
+    /// Requeues reports that Fleet does not reflect. An older report may have reached the leader after a newer one.
+    pub(crate) fn requeue_unapplied(&mut self, reports: impl IntoIterator<Item = (String, SessionId, Arc<Report>)>) {
+        let state = FleetState::of(&self.applied.borrow());
+        if std::mem::replace(&mut self.checked_index, state.index) == state.index {
+            return;
+        }
+        for (cluster, session, report) in reports {
+            if is_news(state.fleet(), &cluster, session, &report) {
+                let key = (cluster, report.bundle.clone());
+                self.pending.entry(key).or_insert(PendingReport { session, report, sent: None });
+            }
+        }
+    }
+
+    /// Called when this replica becomes the leader and no longer forwards.
+    pub(crate) fn end(&self) {
+        self.replicas.set_forwarding_ok(true);
+    }
+
+    /// Sends the reports that are due, after dropping those that Fleet already reflects or does not need.
+    pub(crate) async fn send_reports(&mut self, to: u64) {
+        let state = FleetState::of(&self.applied.borrow());
+        self.pending.retain(|(cluster, _), one| is_news(state.fleet(), cluster, one.session, &one.report));
+        let due = self.pending.iter().filter(|(_, one)| one.is_due(to));
+        let due: Vec<ReportKey> = due.map(|(key, _)| key.clone()).collect();
+        for part in due.chunks(limits::RELAYED_REPORTS_MAX) {
+            let reports = part.iter().filter_map(|key| {
+                let one = self.pending.get(key)?;
+                report_codec::encode(&key.0, one.session, &one.report, 0)
+            });
+            let request = ReportRequest { reports: reports.collect() };
+            if let Err(status) = forward_reports(&self.replicas, to, request).await {
+                debug!(reason = status.message(), "cannot forward reports to the leader; will retry");
+                return self.replicas.set_forwarding_ok(false);
+            }
+            self.replicas.set_forwarding_ok(true);
+            for key in part {
+                if let Some(one) = self.pending.get_mut(key) {
+                    one.sent = Some((Instant::now(), to));
+                }
+            }
+        }
+        if self.pending.is_empty() {
+            self.replicas.set_forwarding_ok(true);
+        }
+    }
+}
+
+async fn forward_command(replicas: &Replicas, to: u64, command: Command) -> Result<CommandOutput, CommandError> {
+    let entry = Entry { parent: 0, at_unix_millis: 0, commands: vec![command] }.encode();
+    let mut client = replicas.client(to).map_err(|_| CommandError::NoLeader)?;
+    let response = client.command(CommandRequest { entry: entry.into() }).await;
+    match response.map(|response| response.into_inner().outcome) {
+        Ok(Some(Outcome::Done(done))) => Ok(CommandOutput { index: done.applied_index, message: done.message }),
+        Ok(Some(Outcome::Refused(reason))) => Err(CommandError::Rejected(reason)),
+        Ok(None) | Err(_) => Err(CommandError::NoLeader),
+    }
+}
+
+async fn forward_reports(replicas: &Replicas, to: u64, request: ReportRequest) -> Result<(), Status> {
+    let mut client = replicas.client(to)?;
+    with_timeout(client.report(request)).await.map(drop)
+}

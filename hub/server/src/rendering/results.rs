@@ -1,0 +1,351 @@
+//! Collects one source's rendering results and decides what to render or retry.
+//!
+//! Renderings run in the background. A commit is submitted with the results available by a deadline, and the rest
+//! follow.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hub_core::desired::{RenderInput, Rendering, Renderings};
+use hub_core::source::catalog::Defect;
+use hub_core::source::tree::Snapshot;
+use hub_core::state::Fleet;
+use proto_model::{Digest, limits};
+use tokio::sync::Semaphore;
+use tokio::time::sleep_until;
+
+use super::RenderService;
+use super::batch::{Batch, batches};
+use super::instances::LatestVariants;
+use super::jobs::{JobEvent, Jobs, Reporter};
+use super::retry::RetryQueue;
+use super::scheduler::Scheduler;
+use super::worker::{BatchRun, JobState, RenderOutcome, RenderSteps, internal_failure, render_bundle};
+use crate::fetch_limiter::FetchLimiter;
+use crate::runtime::{panicked, sleep_until_some};
+use crate::storage::{BodyCache, RenderNote};
+
+const SUBMIT_DEADLINE: Duration = Duration::from_secs(limits::RENDER_HANDOVER_SECS);
+
+pub(crate) struct RenderResults {
+    service: Arc<RenderService>,
+    source: String,
+    mirror: PathBuf,
+    /// Permanent errors, by input digest.
+    failed: BTreeMap<Digest, Vec<Defect>>,
+    retries: RetryQueue,
+    /// Notes by input digest, loaded from the log on first use.
+    notes_by_input: Option<BTreeMap<Digest, Vec<Defect>>>,
+    jobs: Jobs<RenderOutcome>,
+    quotas: SourceQuotas,
+    latest: LatestVariants,
+    /// Results that have not been returned to the caller yet.
+    fresh: Renderings,
+    /// When the first of them arrived.
+    since: Option<Instant>,
+    /// Set if results were lost, which fails the next call to `render`.
+    error: Option<String>,
+}
+
+/// Per-source limits, so that one source cannot starve the others.
+#[derive(Clone)]
+struct SourceQuotas {
+    scheduler: Arc<Scheduler>,
+    /// Limits chart downloads.
+    fetches: Arc<FetchLimiter>,
+    /// Limits the batches in memory.
+    batches: Arc<Semaphore>,
+}
+
+impl Default for SourceQuotas {
+    fn default() -> Self {
+        let batches = Arc::new(Semaphore::new(limits::RENDER_PARTS_MAX));
+        Self { scheduler: Arc::default(), fetches: Arc::default(), batches }
+    }
+}
+
+impl RenderResults {
+    pub(crate) fn new(service: Arc<RenderService>, source: String, mirror: PathBuf) -> Self {
+        Self {
+            service,
+            source,
+            mirror,
+            failed: BTreeMap::new(),
+            retries: RetryQueue::default(),
+            notes_by_input: None,
+            jobs: Jobs::default(),
+            quotas: SourceQuotas::default(),
+            latest: LatestVariants::default(),
+            fresh: Renderings::default(),
+            since: None,
+            error: None,
+        }
+    }
+
+    /// Switches to a new commit that needs `current`, and drops everything else. The previous commit's notes are kept,
+    /// because the leader may request the same renderings again shortly.
+    pub(crate) fn switch_commit(&mut self, current: &BTreeSet<Digest>, before: Option<&[RenderNote]>) {
+        let (service, source) = (&self.service, &self.source);
+        let notes_by_input = self
+            .notes_by_input
+            .get_or_insert_with(|| stored_notes(service.log.state().fleet(), source, &service.bodies));
+        if let Some(before) = before {
+            let before: BTreeSet<Digest> = before.iter().map(|note| note.rendering).collect();
+            notes_by_input.retain(|input, _| current.contains(input) || before.contains(input));
+        }
+        self.failed.retain(|input, _| current.contains(input));
+        self.retries.retain(current);
+        self.jobs.want(current.clone());
+        // A lost result either belongs to the old commit or is rendered again.
+        self.error = None;
+        self.fresh.done.retain(|input, _| current.contains(input));
+        self.fresh.failed.retain(|input| current.contains(input));
+    }
+
+    /// Marks additional inputs as wanted.
+    pub(crate) fn want_also(&mut self, inputs: &[RenderInput]) {
+        self.jobs.want_also(inputs.iter().map(|input| input.digest));
+    }
+
+    /// When the next retry is due.
+    pub(crate) fn due(&self) -> Option<Instant> {
+        self.retries.next(|input| self.jobs.has(input))
+    }
+
+    pub(crate) fn due_now(&self) -> Vec<RenderInput> {
+        self.retries.due(Instant::now(), |input| self.jobs.has(input))
+    }
+
+    /// Postpones the due retries that could not be started.
+    pub(crate) fn postpone(&mut self) {
+        self.retries.postpone(Instant::now(), |input| self.jobs.has(input));
+    }
+
+    /// Adds the results for `inputs` to `renderings`: cached ones, and new ones that finish before the deadline.
+    /// `before` holds the previous commit's results.
+    pub(crate) async fn render(
+        &mut self,
+        inputs: Vec<RenderInput>,
+        snapshot: &Snapshot,
+        before: Option<&Renderings>,
+        renderings: &mut Renderings,
+    ) -> Result<(), String> {
+        let deadline = Instant::now() + SUBMIT_DEADLINE;
+        while let Some(event) = self.jobs.next_now() {
+            self.record(event);
+        }
+        let missing = self.missing(inputs, before, renderings);
+        if !missing.is_empty() {
+            // Wait only for the new job: earlier jobs have had their deadline.
+            let job = self.start(missing, snapshot).await?;
+            while self.jobs.is_running(job) {
+                tokio::select! {
+                    event = self.jobs.next() => self.record(event),
+                    () = sleep_until(deadline.into()) => break,
+                }
+            }
+        }
+        if let Some(error) = self.error.take() {
+            return Err(error);
+        }
+        self.since = None;
+        let fresh = std::mem::take(&mut self.fresh);
+        renderings.failed.retain(|input| !fresh.done.contains_key(input));
+        renderings.done.extend(fresh.done);
+        renderings.failed.extend(fresh.failed);
+        Ok(())
+    }
+
+    /// Adds known results to `renderings` and returns the inputs that must be started.
+    fn missing(
+        &mut self,
+        inputs: Vec<RenderInput>,
+        before: Option<&Renderings>,
+        renderings: &mut Renderings,
+    ) -> Vec<RenderInput> {
+        let (state, now) = (self.service.log.state(), Instant::now());
+        let before = |input: &RenderInput| before?.done.get(&input.digest).cloned();
+        let (mut missing, mut seen) = (Vec::new(), BTreeSet::new());
+        for mut input in inputs {
+            let digest = &input.digest;
+            // Several bundles may share an input.
+            let is_fresh = self.fresh.done.contains_key(digest) || self.fresh.failed.contains(digest);
+            if is_fresh || !seen.insert(*digest) {
+                continue;
+            }
+            let is_running = self.jobs.has(digest);
+            let is_retrying = self.retries.is_backing_off(digest, now) || is_running && self.retries.has(digest);
+            if self.failed.contains_key(digest) || is_retrying {
+                renderings.failed.insert(input.digest);
+            } else if let Some(rendering) = cached(state.fleet(), &self.service.bodies, &input, before(&input)) {
+                // Another source may have rendered it.
+                self.retries.settled(digest);
+                renderings.done.insert(input.digest, rendering);
+            } else if !is_running {
+                self.latest.set_previous(&mut input, state.fleet(), &self.service.bodies);
+                missing.push(input);
+            }
+        }
+        missing
+    }
+
+    /// Starts a job and returns its id.
+    async fn start(&mut self, inputs: Vec<RenderInput>, snapshot: &Snapshot) -> Result<u64, String> {
+        let files = inputs.iter().flat_map(|input| input.all_files().map(|file| file.path.clone())).collect();
+        let sizes = sizes(&self.mirror, snapshot, &files).await?;
+        let digests: Vec<Digest> = inputs.iter().map(|input| input.digest).collect();
+        let batches = batches(inputs, &sizes, limits::BUNDLE_BYTES_MAX as u64, limits::RENDER_BATCH_BYTES_MAX as u64);
+        let batches = batches.into_iter().map(|batch| (subset(snapshot, &batch.paths), batch)).collect();
+        let (service, mirror, quotas) = (Arc::clone(&self.service), self.mirror.clone(), self.quotas.clone());
+        Ok(self.jobs.start(digests.into_iter(), |reporter| {
+            tokio::spawn(run_job(service, mirror, batches, quotas, reporter));
+        }))
+    }
+
+    /// Resolves when all running renderings have finished, or some time after the first result. Cancel-safe.
+    pub(crate) async fn wait_for_results(&mut self) {
+        while self.error.is_none() && (self.since.is_none() || self.jobs.has_unfinished()) {
+            let due = self.since.map(|since| since + SUBMIT_DEADLINE);
+            tokio::select! {
+                event = self.jobs.next() => self.record(event),
+                () = sleep_until_some(due) => return,
+            }
+        }
+    }
+
+    fn record(&mut self, event: JobEvent<RenderOutcome>) {
+        let now = Instant::now();
+        let (input, outcome) = match event {
+            JobEvent::Finished(finished) => *finished,
+            JobEvent::Skipped => return self.error = Some("a cancelled rendering is needed again".into()),
+            JobEvent::Lost => return self.error = Some(panicked("rendering")),
+        };
+        self.since.get_or_insert(now);
+        let digest = input.digest;
+        match outcome {
+            RenderOutcome::Rendered(rendering, notes) => {
+                self.retries.settled(&digest);
+                if !notes.is_empty() {
+                    self.notes_by_input.get_or_insert_default().insert(digest, notes);
+                }
+                self.latest.record(&input, rendering.variant);
+                self.fresh.done.insert(digest, rendering);
+                return;
+            }
+            RenderOutcome::Defective(defects) => {
+                self.retries.settled(&digest);
+                self.failed.insert(digest, defects);
+            }
+            RenderOutcome::Transient(defects) => self.retries.failed(input, defects, now),
+        }
+        self.fresh.failed.insert(digest);
+    }
+
+    pub(crate) fn defects(&self, inputs: &[(Digest, String)]) -> Vec<Defect> {
+        let of = |(input, bundle): &(Digest, String)| {
+            let failed = self.failed.get(input).map_or(&[][..], |defects| defects);
+            let found = failed.iter().chain(self.retries.defects(input));
+            found.map(|defect| defect.clone().holding(bundle)).collect::<Vec<_>>()
+        };
+        inputs.iter().flat_map(of).collect()
+    }
+
+    /// Whether the input is being rendered for the first time, as opposed to retried.
+    pub(crate) fn is_in_flight(&self, input: &Digest) -> bool {
+        self.jobs.has(input) && !self.retries.has(input)
+    }
+
+    pub(crate) fn notes(&self, inputs: &[(Digest, String)]) -> Vec<RenderNote> {
+        let notes_of = |(rendering, bundle): &(Digest, String)| {
+            let notes = self.notes_by_input.as_ref().and_then(|all| all.get(rendering)).into_iter().flatten();
+            let note = |note: &Defect| RenderNote { note: note.clone().holding(bundle), rendering: *rendering };
+            notes.map(note).collect::<Vec<_>>()
+        };
+        inputs.iter().flat_map(notes_of).collect()
+    }
+}
+
+/// Renders the batches in order, each as soon as its files fit in memory.
+async fn run_job(
+    service: Arc<RenderService>,
+    mirror: PathBuf,
+    batches: Vec<(Snapshot, Batch)>,
+    quotas: SourceQuotas,
+    reporter: Reporter<RenderOutcome>,
+) {
+    let (job, reporter) = (Arc::new(JobState::default()), Arc::new(reporter));
+    for (mut files, Batch { inputs, paths, bytes, .. }) in batches {
+        let own = Arc::clone(&quotas.batches).acquire_owned().await.ok();
+        let (inputs, unwanted): (Vec<_>, Vec<_>) =
+            inputs.into_iter().partition(|input| reporter.wanted.has(&input.digest));
+        unwanted.iter().for_each(|input| reporter.skip(input.digest));
+        if inputs.is_empty() {
+            continue;
+        }
+        // This budget is shared by all sources, and is larger than one batch.
+        let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX);
+        let memory = Arc::clone(&service.memory).acquire_many_owned(kib.min(limits::RENDER_BATCHES_KIB_MAX)).await.ok();
+        if let Err(error) = hub_git::fill(&mirror, &mut files, &paths).await {
+            let reason = error.to_string();
+            for input in inputs {
+                let outcome = internal_failure(&input, reason.clone());
+                reporter.report(input, outcome);
+            }
+            continue;
+        }
+        let (job, scheduler, fetches) = (Arc::clone(&job), Arc::clone(&quotas.scheduler), Arc::clone(&quotas.fetches));
+        let steps = RenderSteps::of(Arc::clone(&service), files, reporter.wanted.clone());
+        let reporter = Arc::clone(&reporter);
+        let run = Arc::new(BatchRun { job, steps, scheduler, fetches, reporter, _memory: [own, memory] });
+        let mut bundles: BTreeMap<String, Vec<RenderInput>> = BTreeMap::new();
+        for input in inputs {
+            bundles.entry(input.bundle.clone()).or_default().push(input);
+        }
+        for inputs in bundles.into_values() {
+            tokio::spawn(render_bundle(Arc::clone(&run), inputs));
+        }
+    }
+}
+
+/// The subset of `snapshot` at `paths`.
+fn subset(snapshot: &Snapshot, paths: &BTreeSet<String>) -> Snapshot {
+    let files = paths.iter().filter_map(|path| Some((path.clone(), snapshot.files.get(path)?.clone())));
+    Snapshot { commit: snapshot.commit.clone(), files: files.collect(), ..Snapshot::default() }
+}
+
+/// The sizes of those `paths` that are within the file size limit.
+pub(crate) async fn sizes(
+    mirror: &std::path::Path,
+    snapshot: &Snapshot,
+    paths: &BTreeSet<String>,
+) -> Result<BTreeMap<String, u64>, String> {
+    let sizes = hub_git::sizes(mirror, snapshot, paths).await.map_err(|error| error.to_string())?;
+    Ok(sizes.into_iter().filter(|(_, size)| *size <= limits::FILE_BYTES_MAX as u64).collect())
+}
+
+/// An earlier rendering of this input, if its bodies are on this replica.
+fn cached(fleet: &Fleet, bodies: &BodyCache, input: &RenderInput, before: Option<Rendering>) -> Option<Rendering> {
+    let variant = *fleet.renderings.get(&input.digest)?;
+    if let Some(before) = before.filter(|before| before.variant == variant) {
+        return Some(before);
+    }
+    Some(Rendering { variant, meta: bodies.meta(&variant)? })
+}
+
+/// The stored notes of the source's current commit, by input digest.
+fn stored_notes(fleet: &Fleet, source: &str, bodies: &BodyCache) -> BTreeMap<Digest, Vec<Defect>> {
+    let head = fleet.sources.get(source).and_then(|source| source.head.as_ref());
+    let stored = head.and_then(|head| bodies.defects(&head.defects));
+    let mut notes_by_input: BTreeMap<Digest, Vec<Defect>> = BTreeMap::new();
+    for RenderNote { note, rendering } in stored.unwrap_or_default().notes {
+        let notes = notes_by_input.entry(rendering).or_default();
+        // A shared rendering's notes are stored once per bundle.
+        let note = Defect { bundle: None, ..note };
+        if !notes.contains(&note) {
+            notes.push(note);
+        }
+    }
+    notes_by_input
+}

@@ -1,0 +1,125 @@
+//! Maintains mutual-TLS connections to the other replicas, one per traffic class, so that bulk transfers never delay
+//! Raft.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant, SystemTime};
+
+use hub_raft::{Lane, Network, Unanswered};
+use parking_lot::Mutex;
+use proto_model::limits;
+use proto_wire::SERVER_NAME;
+use proto_wire::peer::LogMessage;
+use proto_wire::peer::peer_client::PeerClient;
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::{Code, Status};
+
+use crate::identity::{Authority, Name};
+
+/// The response to every request from a removed replica. Replicas compare this text, so it must not change.
+pub(crate) const REMOVED: &str = "this replica was removed from the hub";
+
+/// The connection pool. Clones share it.
+#[derive(Clone)]
+pub(crate) struct PeerConnections(Arc<Inner>);
+
+struct Inner {
+    authority: Arc<Authority>,
+    /// Set once the log is open.
+    own_id: OnceLock<u64>,
+    pool: Mutex<BTreeMap<(u64, Traffic), Pooled>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Traffic {
+    Log(Lane),
+    Bodies,
+    /// Small requests.
+    Control,
+}
+
+struct Pooled {
+    address: String,
+    channel: Channel,
+    since: Instant,
+}
+
+impl PeerConnections {
+    pub(crate) fn new(authority: Arc<Authority>) -> Self {
+        Self(Arc::new(Inner { authority, own_id: OnceLock::new(), pool: Mutex::default() }))
+    }
+
+    /// Sets this replica's id, which is needed before any call.
+    pub(crate) fn identify(&self, own_id: u64) {
+        // Called once, right after the log is opened.
+        let _ = self.0.own_id.set(own_id);
+    }
+
+    pub(super) fn client(&self, to: u64, address: &str, traffic: Traffic) -> Result<PeerClient<Channel>, Status> {
+        // Replicas use the first address; the others are for spokes and operators.
+        let address = address.split(',').next().unwrap_or_default();
+        if address.is_empty() {
+            return Err(Status::unavailable(format!("replica {to:016x} has not announced its address")));
+        }
+        let mut pool = self.0.pool.lock();
+        let max_age = Duration::from_secs(limits::REPLICA_CONNECTION_SECS_MAX);
+        let is_reusable = |pooled: &&Pooled| pooled.address == address && pooled.since.elapsed() < max_age;
+        let channel = match pool.get(&(to, traffic)).filter(is_reusable) {
+            Some(pooled) => pooled.channel.clone(),
+            None => {
+                let channel = self.connect(address, traffic)?;
+                let (address, since) = (address.to_owned(), Instant::now());
+                pool.insert((to, traffic), Pooled { address, channel: channel.clone(), since });
+                channel
+            }
+        };
+        let max = limits::REPLICA_MESSAGE_BYTES_MAX;
+        Ok(PeerClient::new(channel).max_decoding_message_size(max).max_encoding_message_size(max))
+    }
+
+    /// Connects lazily, and reconnects after a failure.
+    fn connect(&self, address: &str, traffic: Traffic) -> Result<Channel, Status> {
+        let own_id = *self.0.own_id.get().ok_or_else(|| Status::unavailable("this replica is still starting"))?;
+        let authority = &self.0.authority;
+        let issued = authority.issue(&Name::Replica(own_id), SystemTime::now());
+        let (certificate, key) = issued.map_err(|error| Status::internal(error.to_string()))?;
+        let tls = ClientTlsConfig::new()
+            .ca_certificate(Certificate::from_pem(authority.roots_pem()))
+            .identity(Identity::from_pem(certificate, key.as_bytes()))
+            .domain_name(SERVER_NAME);
+        let ping = Duration::from_millis(limits::REPLICA_PING_MILLIS);
+        let endpoint = Endpoint::from_shared(format!("https://{address}"))
+            .and_then(|endpoint| endpoint.tls_config(tls))
+            .map_err(|error| Status::unavailable(format!("{address}: {error}")))?;
+        let mut endpoint = endpoint
+            .connect_timeout(Duration::from_millis(limits::REPLICA_CONNECT_MILLIS_MAX))
+            .tcp_nodelay(true)
+            .http2_keep_alive_interval(ping)
+            .keep_alive_timeout(ping)
+            .keep_alive_while_idle(true);
+        if traffic == Traffic::Bodies {
+            endpoint = endpoint.initial_stream_window_size(limits::REPLICA_WINDOW_BYTES);
+        }
+        Ok(endpoint.connect_lazy())
+    }
+}
+
+impl Network for PeerConnections {
+    async fn call(&self, to: u64, address: &str, lane: Lane, message: Vec<u8>) -> Result<Vec<u8>, Unanswered> {
+        let mut client = self.client(to, address, Traffic::Log(lane)).map_err(|status| unanswered(&status))?;
+        let response = client.log(LogMessage { message: message.into(), to }).await;
+        response.map(|response| response.into_inner().message.into()).map_err(|status| unanswered(&status))
+    }
+}
+
+fn unanswered(status: &Status) -> Unanswered {
+    if is_removed_error(status) {
+        return Unanswered::Removed;
+    }
+    Unanswered::Unreachable(status.message().to_owned())
+}
+
+/// Whether the error means that this replica was removed from the hub.
+pub(super) fn is_removed_error(status: &Status) -> bool {
+    status.code() == Code::PermissionDenied && status.message() == REMOVED
+}

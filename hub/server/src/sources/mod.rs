@@ -1,0 +1,137 @@
+//! Polls the Git sources and submits their rendered commits to the leader loop.
+//!
+//! **Invariant:** only the leader reads sources. All tasks here start with a term and are aborted when it ends.
+
+mod poller;
+mod prepare;
+mod root;
+mod supervisor;
+mod trigger;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hub_core::source::catalog::Catalog;
+use hub_core::source::catalog::spec::May;
+use hub_git::{Place, Signers};
+use hub_store::Kind;
+use proto_model::{Digest, limits};
+use tokio::task::spawn_blocking;
+
+use crate::fetch_limiter::FetchLimiter;
+use crate::leader::LeaderHandle;
+use crate::metrics::Metrics;
+use crate::rendering::RenderService;
+use crate::runtime::{StopSignal, panicked};
+use crate::status::StatusStore;
+use crate::storage::{BodyCache, LogReader};
+
+pub(crate) use root::{check_root, run};
+pub(crate) use trigger::{Trigger, Triggers};
+
+/// The state shared by the supervisor and all pollers.
+pub(crate) struct SourceService {
+    rendering: Arc<RenderService>,
+    log: LogReader,
+    bodies: Arc<BodyCache>,
+    status: Arc<StatusStore>,
+    leader: LeaderHandle,
+    metrics: Arc<Metrics>,
+    stop: StopSignal,
+    /// Limits Git fetches, except those of the root source.
+    fetches: FetchLimiter,
+    triggers: Arc<Triggers>,
+}
+
+impl SourceService {
+    pub(crate) fn new(
+        rendering: Arc<RenderService>,
+        log: LogReader,
+        bodies: Arc<BodyCache>,
+        status: Arc<StatusStore>,
+        leader: LeaderHandle,
+        metrics: Arc<Metrics>,
+        stop: StopSignal,
+    ) -> Self {
+        let (fetches, triggers) = (FetchLimiter::default(), Arc::default());
+        Self { rendering, log, bodies, status, leader, metrics, stop, fetches, triggers }
+    }
+
+    pub(crate) fn triggers(&self) -> Arc<Triggers> {
+        Arc::clone(&self.triggers)
+    }
+
+    async fn store_catalog(&self, catalog: &Catalog) -> Result<Digest, String> {
+        let body = catalog.encode();
+        if body.len() > limits::BODY_BYTES_MAX {
+            return Err(format!(
+                "the source's declarations total {} bytes, over the limit of {}; split it into several sources",
+                body.len(),
+                limits::BODY_BYTES_MAX
+            ));
+        }
+        let digest = Digest::of(&body);
+        let bodies = Arc::clone(&self.bodies);
+        let put = spawn_blocking(move || bodies.put(&[(digest, Kind::Catalog, &body)]));
+        put.await.map_err(|_| panicked("storing a catalog"))?.map_err(|error| error.to_string())?;
+        Ok(digest)
+    }
+}
+
+/// The configuration of one source.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct SourceConfig {
+    name: String,
+    /// A path or a URL.
+    url: String,
+    /// Branch, tag or commit.
+    reference: String,
+    /// Folder within the repository; empty for the top level.
+    path: String,
+    /// Poll interval; `None` uses the default for a local or remote repository.
+    poll: Option<Duration>,
+    /// File containing the webhook secrets.
+    hook_secret: Option<PathBuf>,
+    /// File containing an access token; an alternative to `credentials`.
+    token_file: Option<PathBuf>,
+    /// Name of a folder in `credentials_dir`.
+    credentials: Option<String>,
+    credentials_dir: Option<PathBuf>,
+    /// If set, the head commit must be signed by one of these keys.
+    signers: Option<Signers>,
+    /// Whether to accept a head that does not descend from the previous one without approval.
+    follows_rewinds: bool,
+    /// The source's permissions; `None` for the root source, which is unrestricted.
+    permissions: Option<May>,
+    /// Contains the Git mirrors of all sources.
+    mirrors: PathBuf,
+}
+
+impl SourceConfig {
+    /// The mirror's path depends on the URL, so that histories never mix.
+    fn mirror(&self) -> PathBuf {
+        let mut url = Digest::of(self.url.as_bytes()).to_string();
+        url.truncate(8);
+        self.mirrors.join(format!("{}-{url}", self.name))
+    }
+
+    fn is_local(&self) -> bool {
+        is_local(&self.url)
+    }
+
+    /// The token file or credentials folder.
+    fn credentials(&self) -> Result<Option<PathBuf>, String> {
+        let Some(name) = &self.credentials else { return Ok(self.token_file.clone()) };
+        let Some(dir) = &self.credentials_dir else {
+            return Err(format!(
+                "the source uses credentials {name:?}, but drover-hub was started without --credentials-dir"
+            ));
+        };
+        hub_git::credentials_folder(dir, name).map(Some).map_err(|error| error.to_string())
+    }
+}
+
+fn is_local(url: &str) -> bool {
+    hub_git::place(url) == Place::Local
+}

@@ -1,0 +1,73 @@
+//! Lets webhooks trigger an immediate fetch of a running source.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::SourceConfig;
+
+/// The webhook settings and wake-up signal of one poller.
+#[derive(Debug)]
+pub(crate) struct Trigger {
+    pub(crate) name: String,
+    pub(crate) url: String,
+    pub(crate) reference: String,
+    /// File containing the webhook secrets.
+    pub(crate) hook_secret: Option<PathBuf>,
+    /// Whether the last read of that file failed.
+    secret_unreadable: AtomicBool,
+    /// Stores at most one permit, so repeated triggers cause one fetch.
+    due: Notify,
+}
+
+impl Trigger {
+    /// Records whether the secret file is readable. Returns whether that changed.
+    pub(crate) fn set_secret_readable(&self, readable: bool) -> bool {
+        self.secret_unreadable.swap(!readable, Ordering::Relaxed) == readable
+    }
+
+    pub(crate) fn fire(&self) {
+        self.due.notify_one();
+    }
+
+    pub(super) async fn fired(&self) {
+        self.due.notified().await;
+    }
+}
+
+/// The triggers of all running pollers.
+#[derive(Debug, Default)]
+pub(crate) struct Triggers {
+    sources: Mutex<BTreeMap<String, Arc<Trigger>>>,
+}
+
+impl Triggers {
+    pub(crate) fn all(&self) -> Vec<Arc<Trigger>> {
+        self.sources.lock().values().cloned().collect()
+    }
+
+    pub(super) fn register(&self, spec: &SourceConfig) -> Arc<Trigger> {
+        let trigger = Arc::new(Trigger {
+            name: spec.name.clone(),
+            url: spec.url.clone(),
+            reference: spec.reference.clone(),
+            hook_secret: spec.hook_secret.clone(),
+            secret_unreadable: AtomicBool::new(false),
+            due: Notify::new(),
+        });
+        self.sources.lock().insert(spec.name.clone(), Arc::clone(&trigger));
+        trigger
+    }
+
+    pub(super) fn remove(&self, source: &str) {
+        self.sources.lock().remove(source);
+    }
+
+    pub(super) fn clear(&self) {
+        self.sources.lock().clear();
+    }
+}

@@ -1,0 +1,112 @@
+//! Serves the spokes' sync streams.
+//!
+//! Each stream is a task that moves messages between the transport and `hub_core::sync::session`, which makes the
+//! decisions. A stream buffers at most one message. Changes are not queued: when the transport is ready again, the next
+//! message is computed from the latest state.
+
+mod admission;
+mod diff_requests;
+mod outgoing;
+mod registry;
+mod resync;
+mod stream;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use imbl::ordmap::DiffItem;
+use proto_model::delta::Refusal;
+use proto_model::limits;
+use proto_wire::sync::SpokeMessage;
+use tokio::sync::mpsc;
+use tonic::Streaming;
+
+use crate::identity::{Identity, Peer};
+use crate::leader::LeaderHandle;
+use crate::metrics::Metrics;
+use crate::rate_limit::RateLimiter;
+use crate::replicas::Replicas;
+use crate::runtime::StopSignal;
+use crate::status::StatusStore;
+use crate::storage::{BodyCache, FleetState, LogReader};
+
+pub(crate) use outgoing::Outgoing;
+pub(crate) use registry::SpokeRegistry;
+
+/// The state shared by all sync streams of this replica.
+pub(crate) struct SpokeServer {
+    identity: Arc<Identity>,
+    bodies: Arc<BodyCache>,
+    status: Arc<StatusStore>,
+    replicas: Replicas,
+    leader: LeaderHandle,
+    metrics: Arc<Metrics>,
+    stop: StopSignal,
+    log: LogReader,
+    registry: Arc<SpokeRegistry>,
+    attaches: RateLimiter,
+}
+
+impl SpokeServer {
+    pub(crate) fn new(
+        identity: Arc<Identity>,
+        bodies: Arc<BodyCache>,
+        status: Arc<StatusStore>,
+        replicas: Replicas,
+        leader: LeaderHandle,
+        metrics: Arc<Metrics>,
+        stop: StopSignal,
+    ) -> Self {
+        let log = replicas.log();
+        let registry = Arc::new(SpokeRegistry::new(Arc::clone(&status)));
+        let attaches = RateLimiter::new(limits::ATTACHES_PER_SEC_MAX, Instant::now());
+        Self { identity, bodies, status, replicas, leader, metrics, stop, log, registry, attaches }
+    }
+
+    pub(crate) fn registry(&self) -> Arc<SpokeRegistry> {
+        Arc::clone(&self.registry)
+    }
+
+    /// Starts the task for an authorized spoke's stream, or tells the spoke to retry if too many connect at once.
+    pub(crate) fn accept(self: &Arc<Self>, peer: Arc<Peer>, inbound: Streaming<SpokeMessage>) -> Outgoing {
+        let (out, messages) = mpsc::channel(1);
+        if self.attaches.take(Instant::now()) {
+            tokio::spawn(stream::serve(Arc::clone(self), peer.name.common_name(), peer, inbound, out));
+        } else {
+            self.metrics.streams_refused.inc();
+            // A new channel always has capacity for one message.
+            let _ = out.try_send(Ok(stream::refused(Refusal::Retry)));
+        }
+        Outgoing::new(messages)
+    }
+
+    /// Watches the log and wakes the streams of the clusters that changed.
+    pub(crate) async fn dispatch(self: Arc<Self>) {
+        let mut applied = self.log.subscribe();
+        let mut before = FleetState::of(&applied.borrow_and_update());
+        while applied.changed().await.is_ok() {
+            let now = FleetState::of(&applied.borrow_and_update());
+            self.metrics.applied_index.set(i64::try_from(now.index).unwrap_or(i64::MAX));
+            for change in before.fleet().clusters.diff(&now.fleet().clusters) {
+                match change {
+                    DiffItem::Add(name, _) | DiffItem::Update { new: (name, _), .. } => self.registry.wake(name),
+                    DiffItem::Remove(name, _) => {
+                        self.registry.wake(name);
+                        self.registry.forget(name);
+                    }
+                }
+            }
+            for change in before.fleet().suspensions.diff(&now.fleet().suspensions) {
+                let (DiffItem::Add(name, _) | DiffItem::Remove(name, _) | DiffItem::Update { new: (name, _), .. }) =
+                    change;
+                self.registry.wake(name);
+            }
+            // Suspensions are sent again when a recovered hub is resumed.
+            let is_resumed = before.fleet().recovery.is_some() && now.fleet().recovery.is_none();
+            if is_resumed || before.fleet().level != now.fleet().level {
+                self.registry.wake_all();
+            }
+            before = now;
+        }
+    }
+}

@@ -1,0 +1,329 @@
+//! Stores all status that is not in the replicated log: spoke connections, detailed reports and source errors.
+//!
+//! Nothing here survives a restart, and nothing here decides what runs where. Replicas exchange their status, so that
+//! any of them can answer for the whole fleet.
+
+mod planner_inputs;
+mod queries;
+mod remote;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_core::planner::Around;
+use hub_core::state::SessionId;
+use hub_core::status::Connection;
+use parking_lot::Mutex;
+use proto_model::delta::{Hello, level};
+use proto_model::protocol_text::SUSPENDED_LOCALLY;
+use proto_model::{Digest, Health, Report, Sync, limits, suspend};
+use tokio::sync::watch;
+
+use crate::runtime::unix_millis;
+use crate::storage::BodyCache;
+
+use planner_inputs::LatestInputs;
+
+pub(crate) use remote::{ClusterSnapshot, RemoteStatus, StateDigest};
+
+/// The unreplicated status of this replica, and a copy of the other replicas' status.
+pub(crate) struct StatusStore {
+    bodies: Arc<BodyCache>,
+    clusters: Mutex<BTreeMap<String, ClusterStatus>>,
+    sources: Mutex<BTreeMap<String, SourceState>>,
+    changes: watch::Sender<u64>,
+    remote: RemoteStatus,
+    inputs: LatestInputs,
+}
+
+/// Status of a cluster whose spoke is or was connected to this replica.
+#[derive(Default)]
+struct ClusterStatus {
+    connection: Connection,
+    reports: BTreeMap<String, Arc<Report>>,
+    /// By bundle, the reported state and when it was first reported. Kept apart from `reports`, which must match the
+    /// spoke's digest and which a restarted spoke resends with new timestamps.
+    since: BTreeMap<String, (ReportedState, u64)>,
+
+    /// The last session opened here, to which `reports` belong.
+    session: SessionId,
+
+    /// The value of the change counter at this cluster's last change.
+    changed_at: u64,
+}
+
+/// Variant, variables, sync status and health.
+type ReportedState = (Option<Digest>, Digest, Sync, Health);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SourceState {
+    /// Why the last fetch failed.
+    pub(crate) error: Option<String>,
+    /// Why the fetched commit is not in the log.
+    pub(crate) unpublished: Option<String>,
+    /// Time of the last successful fetch.
+    pub(crate) fetched_unix_millis: Option<u64>,
+}
+
+impl StatusStore {
+    pub(crate) fn new(bodies: Arc<BodyCache>) -> Self {
+        let (clusters, sources) = (Mutex::default(), Mutex::default());
+        Self {
+            bodies,
+            clusters,
+            sources,
+            changes: watch::channel(0).0,
+            remote: RemoteStatus::default(),
+            inputs: LatestInputs::default(),
+        }
+    }
+
+    /// A counter that increases whenever status changes. It is meaningful only on this replica.
+    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
+    pub(crate) fn remote(&self) -> &RemoteStatus {
+        &self.remote
+    }
+
+    /// Stores the planner inputs sampled by the leader, which may be this replica.
+    pub(crate) fn set_planner_inputs(&self, inputs: &Around) {
+        if self.inputs.set(inputs) {
+            self.notify();
+        }
+    }
+
+    /// Stops the fleet clock while no leader is known.
+    pub(crate) fn stop_clock(&self) {
+        self.inputs.stop_clock();
+    }
+
+    pub(crate) fn planner_inputs(&self) -> Around {
+        self.inputs.now()
+    }
+
+    /// Increments the change counter.
+    pub(crate) fn notify(&self) {
+        self.changes.send_modify(|count| *count = count.wrapping_add(1));
+    }
+
+    /// The local clusters that changed after counter value `change` (all for 0), and the current counter value.
+    pub(crate) fn changed_since(&self, change: u64) -> (Vec<(String, ClusterSnapshot)>, u64) {
+        let clusters = self.clusters.lock();
+        let counter = *self.changes.borrow();
+        let changed = clusters.iter().filter(|(_, entry)| entry.changed_at > change);
+        (changed.map(|(name, entry)| (name.clone(), entry.snapshot())).collect(), counter)
+    }
+
+    /// Status of the sources that this replica polls.
+    pub(crate) fn own_sources(&self) -> BTreeMap<String, SourceState> {
+        self.sources.lock().clone()
+    }
+
+    /// Marks a cluster as connected. Drops its stored reports if they do not match the spoke's digest; the spoke then
+    /// resends them.
+    pub(crate) fn open_session(&self, cluster: &str, session: SessionId, hello: &Hello) {
+        self.update(cluster, |entry| {
+            if level(entry.reports.values().map(|report| &**report)) != hello.level {
+                entry.reports.clear();
+            }
+            entry.session = session;
+            entry.connection = Connection {
+                connected: true,
+                seen_unix_millis: unix_millis(),
+                version: hello.version.clone(),
+                ignores_suspensions: hello.suspends < suspend::VERSION,
+                ..Connection::default()
+            };
+        });
+    }
+
+    /// The number of spokes connected to this replica.
+    pub(crate) fn connected_count(&self) -> usize {
+        self.clusters.lock().values().filter(|entry| entry.connection.connected).count()
+    }
+
+    /// Drops a removed cluster. Its local status stays as long as its spoke is connected.
+    pub(crate) fn forget_cluster(&self, cluster: &str) {
+        self.remote.forget_cluster(cluster);
+        let mut clusters = self.clusters.lock();
+        if clusters.get(cluster).is_some_and(|entry| !entry.connection.connected) {
+            clusters.remove(cluster);
+        }
+    }
+
+    /// The digest of a cluster's stored reports.
+    pub(crate) fn report_digest(&self, cluster: &str) -> Option<Digest> {
+        let clusters = self.clusters.lock();
+        let entry = clusters.get(cluster)?;
+        Some(level(entry.reports.values().map(|report| &**report)))
+    }
+
+    /// The bundles that the spoke reports as suspended locally, optionally restricted to `bundle`.
+    pub(crate) fn locally_suspended(&self, cluster: &str, bundle: Option<&str>) -> Vec<String> {
+        let clusters = self.clusters.lock();
+        let reports = clusters.get(cluster).into_iter().flat_map(|entry| entry.reports.values());
+        let is_selected = |report: &&Arc<Report>| bundle.is_none_or(|name| report.bundle == name);
+        let is_local = |report: &&Arc<Report>| {
+            let mut problems = report.problems.iter();
+            report.suspended && problems.any(|one| one.message.starts_with(SUSPENDED_LOCALLY))
+        };
+        reports.filter(is_selected).filter(is_local).map(|report| report.bundle.clone()).collect()
+    }
+
+    /// Every report received by this replica, with its cluster and session.
+    pub(crate) fn reports(&self) -> Vec<(String, SessionId, Arc<Report>)> {
+        let clusters = self.clusters.lock();
+        let of = |(name, entry): (&String, &ClusterStatus)| {
+            entry.reports.values().map(|report| (name.clone(), entry.session, Arc::clone(report))).collect::<Vec<_>>()
+        };
+        clusters.iter().flat_map(of).collect()
+    }
+
+    pub(crate) fn reports_of(&self, cluster: &str) -> Vec<Arc<Report>> {
+        self.clusters.lock().get(cluster).map(|entry| entry.reports.values().cloned().collect()).unwrap_or_default()
+    }
+
+    /// Stores a report. Returns `false` if the cluster would exceed the bundle limit.
+    pub(crate) fn record_report(&self, cluster: &str, report: &Report) -> bool {
+        let mut is_stored = true;
+        self.update(cluster, |entry| {
+            let known = entry.reports.contains_key(&report.bundle);
+            if !known && entry.reports.len() >= limits::BUNDLES_PER_CLUSTER_MAX {
+                is_stored = false;
+                return;
+            }
+            entry.record_since(report, unix_millis());
+            entry.reports.insert(report.bundle.clone(), Arc::new(report.clone()));
+        });
+        is_stored
+    }
+
+    /// Updates the last-seen time. Like [`Self::add_sent_bytes`], this is too frequent to count as a change.
+    pub(crate) fn mark_seen(&self, cluster: &str) {
+        if let Some(entry) = self.clusters.lock().get_mut(cluster) {
+            entry.connection.seen_unix_millis = unix_millis();
+        }
+    }
+
+    pub(crate) fn update_connection(&self, cluster: &str, change: impl FnOnce(&mut Connection)) {
+        self.update(cluster, |entry| change(&mut entry.connection));
+    }
+
+    pub(crate) fn add_sent_bytes(&self, cluster: &str, bytes: u64) {
+        if let Some(entry) = self.clusters.lock().get_mut(cluster) {
+            entry.connection.sent_delta_bytes += bytes;
+        }
+    }
+
+    pub(crate) fn update_source(&self, source: &str, change: impl FnOnce(&mut SourceState)) {
+        {
+            let mut sources = self.sources.lock();
+            change(sources.entry(source.to_owned()).or_default());
+        }
+        self.notify();
+    }
+
+    pub(crate) fn forget_source(&self, source: &str) {
+        self.sources.lock().remove(source);
+    }
+
+    pub(crate) fn retain_sources(&self, is_kept: impl Fn(&str) -> bool) {
+        self.sources.lock().retain(|name, _| is_kept(name));
+    }
+
+    pub(crate) fn source_names(&self) -> Vec<String> {
+        if let Some(names) = self.remote.source_names() {
+            return names;
+        }
+        self.sources.lock().keys().cloned().collect()
+    }
+
+    pub(crate) fn is_unpublished(&self, source: &str) -> bool {
+        self.source_state(source).is_some_and(|state| state.unpublished.is_some())
+    }
+
+    fn update(&self, cluster: &str, change: impl FnOnce(&mut ClusterStatus)) {
+        let mut clusters = self.clusters.lock();
+        let entry = clusters.entry(cluster.to_owned()).or_default();
+        change(entry);
+        // Increment under the lock, so that `changed_since` cannot miss this change.
+        self.notify();
+        entry.changed_at = *self.changes.borrow();
+    }
+
+    /// Whether the cluster's latest session is on another replica.
+    fn is_remote(&self, cluster: &str) -> bool {
+        let here = self.clusters.lock().get(cluster).map(|entry| entry.session);
+        self.remote.with_cluster(cluster, |_, one| one.session) > here
+    }
+
+    fn source_state(&self, source: &str) -> Option<SourceState> {
+        // Only the leader polls sources, so its status takes precedence.
+        if let Some(state) = self.remote.source(source) {
+            return Some(state);
+        }
+        self.sources.lock().get(source).cloned()
+    }
+}
+
+impl ClusterStatus {
+    fn snapshot(&self) -> ClusterSnapshot {
+        let since = |bundle: &String| self.since.get(bundle).map_or(0, |(_, since)| *since);
+        let reports = self.reports.iter().map(|(bundle, one)| (bundle.clone(), (Arc::clone(one), since(bundle))));
+        ClusterSnapshot { session: self.session, connection: self.connection.clone(), reports: reports.collect() }
+    }
+
+    /// Records when a state was first reported, even if a restarted spoke reports it again with a later time. Times in
+    /// the future are clamped, because the spoke's clock may be wrong.
+    fn record_since(&mut self, report: &Report, now_unix_millis: u64) {
+        let state = (report.variant, report.variables, report.sync, report.health);
+        if self.since.get(&report.bundle).is_some_and(|(known, _)| *known == state) {
+            return;
+        }
+        if self.since.len() >= limits::BUNDLES_PER_CLUSTER_MAX {
+            let reports = &self.reports;
+            self.since.retain(|bundle, _| reports.contains_key(bundle));
+        }
+        self.since.insert(report.bundle.clone(), (state, report.since_unix_millis.min(now_unix_millis)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report(health: Health, since_unix_millis: u64) -> Report {
+        Report {
+            bundle: "main/web".into(),
+            generation: 1,
+            variant: Some(Digest::of(b"v")),
+            variables: Digest::of(b""),
+            sync: Sync::Applied,
+            health,
+            drifted: false,
+            suspended: false,
+            installed: true,
+            objects: 1,
+            problems: Vec::new(),
+            problems_more: 0,
+            since_unix_millis,
+        }
+    }
+
+    #[test]
+    fn state_keeps_first_reported_time_across_spoke_restarts() {
+        let mut entry = ClusterStatus::default();
+        let mut since = |health, at, now| {
+            entry.reports.clear();
+            entry.record_since(&report(health, at), now);
+            entry.since["main/web"].1
+        };
+        assert_eq!(since(Health::Healthy, 1000, 5000), 1000);
+        assert_eq!(since(Health::Healthy, 6000, 6000), 1000);
+        assert_eq!(since(Health::Degraded, 7000, 7000), 7000);
+        assert_eq!(since(Health::Healthy, 8000, 8000), 8000);
+        assert_eq!(since(Health::Degraded, 99_000, 9000), 9000, "the spoke's clock is ahead");
+    }
+}

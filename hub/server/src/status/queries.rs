@@ -1,0 +1,98 @@
+//! Implements the traits through which `hub_core`'s planner and status views read the [`StatusStore`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_core::planner::Around;
+use hub_core::planner::guard::{Facts, Identities};
+use hub_core::state::command::Pair;
+use hub_core::status::{Connection, Defect, Memory};
+use proto_model::variant::Dependency;
+use proto_model::{Digest, Report};
+
+use super::StatusStore;
+use crate::runtime::unix_millis;
+
+impl Facts for StatusStore {
+    fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
+        self.bodies.identities(pair)
+    }
+
+    fn fits(&self, pair: &Pair) -> bool {
+        self.bodies.fits(pair)
+    }
+
+    fn required_rules(&self, variant: &Digest) -> Option<u32> {
+        self.bodies.required_rules(variant)
+    }
+
+    fn depends_on(&self, variant: &Digest) -> Option<Vec<Dependency>> {
+        self.bodies.depends_on(variant)
+    }
+
+    fn said(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
+        Memory::report(self, cluster, bundle)
+    }
+
+    fn told(&self, body: &Digest) -> Option<Arc<Identities>> {
+        self.bodies.told(body)
+    }
+}
+
+impl Memory for StatusStore {
+    fn connection(&self, cluster: &str) -> Option<Connection> {
+        let mut connection = match self.is_remote(cluster) {
+            true => self.remote.with_cluster(cluster, |_, one| one.connection.clone())?,
+            false => self.clusters.lock().get(cluster)?.connection.clone(),
+        };
+        if connection.connected {
+            // HTTP/2 pings keep the connection alive, so a connected spoke counts as seen now.
+            connection.seen_unix_millis = unix_millis();
+        }
+        (connection != Connection::default()).then_some(connection)
+    }
+
+    fn report(&self, cluster: &str, bundle: &str) -> Option<Arc<Report>> {
+        if self.is_remote(cluster) {
+            return self
+                .remote
+                .with_cluster(cluster, |_, one| one.reports.get(bundle).map(|(report, _)| Arc::clone(report)))?;
+        }
+        self.clusters.lock().get(cluster)?.reports.get(bundle).cloned()
+    }
+
+    fn since_unix_millis(&self, cluster: &str, bundle: &str) -> Option<u64> {
+        let since = match self.is_remote(cluster) {
+            true => self.remote.with_cluster(cluster, |_, one| one.reports.get(bundle).map(|(_, since)| *since))?,
+            false => self.clusters.lock().get(cluster)?.since.get(bundle).map(|(_, since)| *since),
+        };
+        since.filter(|at| *at > 0)
+    }
+
+    fn around(&self) -> Around {
+        self.inputs.now()
+    }
+
+    fn source_error(&self, source: &str) -> Option<String> {
+        let state = self.source_state(source)?;
+        state.error.or(state.unpublished)
+    }
+
+    fn fetched_unix_millis(&self, source: &str) -> Option<u64> {
+        self.source_state(source)?.fetched_unix_millis
+    }
+
+    fn defects(&self, body: &Digest) -> BTreeMap<String, Defect> {
+        let found = self.bodies.defects(body).unwrap_or_default();
+        let mut first = BTreeMap::new();
+        for defect in found.defects.into_iter().filter(|defect| !defect.note) {
+            if let Some(bundle) = defect.bundle {
+                let at = if defect.line == 0 { defect.file } else { format!("{}:{}", defect.file, defect.line) };
+                let since_unix_millis = found.since.get(&bundle).copied();
+                let message = format!("{at}: {}", defect.message);
+                first.entry(bundle).or_insert(Defect { message, since_unix_millis });
+            }
+        }
+        first
+    }
+}

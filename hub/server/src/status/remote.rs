@@ -1,0 +1,187 @@
+//! Stores the status received from the other replicas.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hub_core::state::SessionId;
+use hub_core::status::Connection;
+use parking_lot::Mutex;
+use proto_model::{Digest, Report};
+
+use super::SourceState;
+use crate::runtime::unix_millis;
+
+/// One replica's status for one cluster.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct ClusterSnapshot {
+    /// The last session opened on that replica.
+    pub(crate) session: SessionId,
+    pub(crate) connection: Connection,
+    /// By bundle, the last report and when its state was first reported.
+    pub(crate) reports: BTreeMap<String, (Arc<Report>, u64)>,
+}
+
+/// The digest of a replica's Fleet at one revision.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct StateDigest {
+    pub(crate) revision: u64,
+    /// The drover-hub version. Digests of different versions are not comparable.
+    pub(crate) version: String,
+    pub(crate) digest: Digest,
+}
+
+/// Status by replica id.
+#[derive(Debug, Default)]
+pub(crate) struct RemoteStatus(Mutex<BTreeMap<u64, ReplicaStatus>>);
+
+#[derive(Debug, Default)]
+struct ReplicaStatus {
+    clusters: BTreeMap<String, ClusterSnapshot>,
+    /// Set only for the leader.
+    sources: Option<BTreeMap<String, SourceState>>,
+    /// `None` while the replica is unreachable.
+    applied_index: Option<u64>,
+    /// Its latest state digest.
+    digest: Option<StateDigest>,
+    /// The highest feature level that it supports.
+    level: u32,
+    /// The clock difference at its last message.
+    skew_millis: u64,
+}
+
+impl RemoteStatus {
+    /// Merges an incremental update.
+    pub(crate) fn merge(
+        &self,
+        replica: u64,
+        clusters: Vec<(String, ClusterSnapshot)>,
+        sources: Option<BTreeMap<String, SourceState>>,
+        applied_index: u64,
+    ) {
+        let mut all = self.0.lock();
+        let status = all.entry(replica).or_default();
+        status.clusters.extend(clusters);
+        status.sources = sources;
+        status.applied_index = Some(applied_index);
+    }
+
+    pub(crate) fn set_digest(&self, replica: u64, digest: StateDigest) {
+        self.0.lock().entry(replica).or_default().digest = Some(digest);
+    }
+
+    pub(crate) fn set_level(&self, replica: u64, level: u32) {
+        self.0.lock().entry(replica).or_default().level = level;
+    }
+
+    pub(crate) fn set_clock(&self, replica: u64, theirs_unix_millis: u64) {
+        let skew_millis = theirs_unix_millis.abs_diff(unix_millis());
+        self.0.lock().entry(replica).or_default().skew_millis = skew_millis;
+    }
+
+    /// The largest clock difference to a reachable replica.
+    pub(crate) fn max_clock_skew_millis(&self) -> u64 {
+        let all = self.0.lock();
+        let reachable = all.values().filter(|status| status.applied_index.is_some());
+        reachable.map(|status| status.skew_millis).max().unwrap_or_default()
+    }
+
+    /// The highest feature level that a replica supports; `None` if it is unreachable.
+    pub(crate) fn level(&self, replica: u64) -> Option<u32> {
+        let all = self.0.lock();
+        all.get(&replica).filter(|status| status.applied_index.is_some()).map(|status| status.level)
+    }
+
+    /// The latest state digest of each replica.
+    pub(crate) fn digests(&self) -> Vec<StateDigest> {
+        self.0.lock().values().filter_map(|status| status.digest.clone()).collect()
+    }
+
+    /// A replica's applied index and number of connected spokes; `None` if it is unreachable.
+    pub(crate) fn progress(&self, replica: u64) -> Option<(u64, u64)> {
+        let all = self.0.lock();
+        let status = all.get(&replica)?;
+        let streams = status.clusters.values().filter(|one| one.connection.connected).count() as u64;
+        Some((status.applied_index?, streams))
+    }
+
+    /// Marks a replica as unreachable and its spokes as disconnected.
+    pub(crate) fn mark_unreachable(&self, replica: u64) {
+        if let Some(status) = self.0.lock().get_mut(&replica) {
+            status.sources = None;
+            status.applied_index = None;
+            for one in status.clusters.values_mut().filter(|one| one.connection.connected) {
+                one.connection.connected = false;
+                one.connection.seen_unix_millis = unix_millis();
+            }
+        }
+    }
+
+    /// Drops a replica that was removed from the hub.
+    pub(crate) fn forget(&self, replica: u64) {
+        self.0.lock().remove(&replica);
+    }
+
+    pub(crate) fn forget_cluster(&self, cluster: &str) {
+        self.0.lock().values_mut().for_each(|status| drop(status.clusters.remove(cluster)));
+    }
+
+    /// Calls `read` with the replica that has the cluster's latest session, and with its status there.
+    pub(crate) fn with_cluster<T>(&self, cluster: &str, read: impl FnOnce(u64, &ClusterSnapshot) -> T) -> Option<T> {
+        let all = self.0.lock();
+        let found = all.iter().filter_map(|(id, status)| Some((*id, status.clusters.get(cluster)?)));
+        let (id, newest) = found.max_by_key(|(_, one)| one.session)?;
+        Some(read(id, newest))
+    }
+
+    /// A source's status, if another replica is the leader.
+    pub(crate) fn source(&self, source: &str) -> Option<SourceState> {
+        self.0.lock().values().find_map(|status| status.sources.as_ref()?.get(source).cloned())
+    }
+
+    /// The leader's source names, if another replica is the leader.
+    pub(crate) fn source_names(&self) -> Option<Vec<String>> {
+        self.0.lock().values().find_map(|status| Some(status.sources.as_ref()?.keys().cloned().collect()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::*;
+
+    fn attached(number: u64, connected: bool) -> Vec<(String, ClusterSnapshot)> {
+        let (session, connection) =
+            (SessionId { incarnation: 1, number }, Connection { connected, ..Connection::default() });
+        vec![("a".into(), ClusterSnapshot { session, connection, reports: BTreeMap::new() })]
+    }
+
+    #[test]
+    fn newest_session_wins() {
+        let remote = RemoteStatus::default();
+        let at = |remote: &RemoteStatus| remote.with_cluster("a", |id, one| (id, one.connection.connected));
+        assert_eq!(at(&remote), None);
+        remote.merge(1, attached(4, true), None, 7);
+        remote.merge(2, attached(5, true), None, 7);
+        assert_eq!(at(&remote), Some((2, true)));
+        // The spoke disconnected from replica 2, and replica 1 has not yet noticed that its stream was replaced.
+        remote.merge(2, attached(5, false), None, 7);
+        assert_eq!(at(&remote), Some((2, false)));
+        remote.mark_unreachable(1);
+        remote.forget(2);
+        assert_eq!(at(&remote), Some((1, false)));
+    }
+
+    #[test]
+    fn source_status_comes_from_the_leader() {
+        let remote = RemoteStatus::default();
+        let state = SourceState { error: Some("no route".into()), ..SourceState::default() };
+        remote.merge(1, Vec::new(), None, 7);
+        remote.merge(2, Vec::new(), Some([("main".to_owned(), state.clone())].into()), 8);
+        assert_eq!(remote.source("main"), Some(state));
+        assert_eq!(remote.source_names().unwrap(), ["main"]);
+        assert_eq!((remote.progress(2), remote.progress(3)), (Some((8, 0)), None));
+        remote.mark_unreachable(2);
+        assert_eq!((remote.source("main"), remote.source_names(), remote.progress(2)), (None, None, None));
+    }
+}

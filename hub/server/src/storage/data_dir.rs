@@ -1,0 +1,195 @@
+//! Defines the layout of a replica's data directory, and writes files atomically and durably.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+#[derive(Clone, Debug)]
+pub struct Dir {
+    root: PathBuf,
+}
+
+/// Whether a directory has been initialized.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    Empty,
+    /// `init` started but did not finish.
+    Incomplete,
+    Ready,
+    /// The directory contains unrelated files.
+    Foreign,
+}
+
+impl Dir {
+    pub fn new(root: impl Into<PathBuf>) -> Self {
+        Self { root: root.into() }
+    }
+
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// `init` writes this file last, so its presence means that the directory is complete.
+    pub fn hub_file(&self) -> PathBuf {
+        self.root.join("hub.json")
+    }
+
+    /// Exists while `init` runs.
+    pub fn init_marker(&self) -> PathBuf {
+        self.root.join("init.unfinished")
+    }
+
+    /// The key that encrypts the CA key and Secret bodies.
+    pub fn sealing_key(&self) -> PathBuf {
+        self.root.join("sealing.key")
+    }
+
+    /// The trusted CA certificates, in PEM.
+    pub fn authority_certificate(&self) -> PathBuf {
+        self.root.join("ca.pem")
+    }
+
+    pub fn authority_key(&self) -> PathBuf {
+        self.root.join("ca.key.sealed")
+    }
+
+    /// The encrypted MAC key for fences and session tokens.
+    pub fn mac_key(&self) -> PathBuf {
+        self.root.join("mac.key.sealed")
+    }
+
+    /// Default location of the first administrator's context file.
+    pub fn context(&self) -> PathBuf {
+        self.root.join("admin.context.json")
+    }
+
+    pub fn raft(&self) -> PathBuf {
+        self.root.join("raft")
+    }
+
+    pub fn bodies(&self) -> PathBuf {
+        self.root.join("bodies")
+    }
+
+    /// Git mirrors of the sources.
+    pub fn sources(&self) -> PathBuf {
+        self.root.join("sources")
+    }
+
+    /// Scratch space for Helm and Kustomize.
+    pub fn renderings(&self) -> PathBuf {
+        self.root.join("renderings")
+    }
+
+    /// Downloaded chart archives, by digest.
+    pub fn charts(&self) -> PathBuf {
+        self.root.join("charts")
+    }
+
+    /// Records the port chosen at the first start.
+    pub fn port(&self) -> PathBuf {
+        self.root.join("port")
+    }
+
+    pub fn state(&self) -> io::Result<State> {
+        if self.hub_file().try_exists()? {
+            return Ok(State::Ready);
+        }
+        if self.init_marker().try_exists()? {
+            return Ok(State::Incomplete);
+        }
+        match fs::read_dir(&self.root) {
+            Ok(mut entries) => Ok(if entries.next().is_none() { State::Empty } else { State::Foreign }),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(State::Empty),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Creates the directory with mode 0700.
+    pub fn create(&self) -> io::Result<()> {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.root)?;
+        match self.root.parent() {
+            Some(parent) if !parent.as_os_str().is_empty() => sync_dir(parent),
+            _ => Ok(()),
+        }
+    }
+
+    /// Locks the directory until the returned file is dropped. Fails with `WouldBlock` if another process has the lock.
+    pub fn lock(&self) -> io::Result<File> {
+        let file =
+            OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(self.root.join("lock"))?;
+        file.try_lock().map_err(|error| match error {
+            fs::TryLockError::WouldBlock => {
+                io::Error::new(io::ErrorKind::WouldBlock, "another drover-hub is using this directory")
+            }
+            fs::TryLockError::Error(error) => error,
+        })?;
+        Ok(file)
+    }
+}
+
+/// Writes a file atomically, with mode 0600. The file is durable on return.
+pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut name = path.file_name().unwrap_or_default().to_owned();
+    name.push(".new");
+    let temporary = path.with_file_name(name);
+    let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&temporary)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    drop(file);
+    fs::rename(&temporary, path)?;
+    match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => sync_dir(parent),
+        _ => sync_dir(Path::new(".")),
+    }
+}
+
+/// Makes a directory's entries durable.
+pub fn sync_dir(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn state_reflects_init_progress() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = Dir::new(temp.path().join("hub"));
+        assert_eq!(dir.state().unwrap(), State::Empty);
+        dir.create().unwrap();
+        assert_eq!(dir.state().unwrap(), State::Empty);
+        write_durably(&dir.root().join("notes"), b"mine").unwrap();
+        assert_eq!(dir.state().unwrap(), State::Foreign);
+        write_durably(&dir.init_marker(), b"").unwrap();
+        assert_eq!(dir.state().unwrap(), State::Incomplete);
+        write_durably(&dir.hub_file(), b"{}").unwrap();
+        assert_eq!(dir.state().unwrap(), State::Ready);
+    }
+
+    #[test]
+    fn files_are_private() {
+        let temp = tempfile::tempdir().unwrap();
+        let path = temp.path().join("key");
+        write_durably(&path, b"secret").unwrap();
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(fs::read(&path).unwrap(), b"secret");
+        assert_eq!(fs::read_dir(temp.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn lock_is_exclusive() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = Dir::new(temp.path());
+        let held = dir.lock().unwrap();
+        assert_eq!(dir.lock().unwrap_err().kind(), io::ErrorKind::WouldBlock);
+        drop(held);
+        dir.lock().unwrap();
+    }
+}

@@ -1,0 +1,172 @@
+//! Adapts `Fleet` to the Raft state machine interface, and gives read access to the applied state.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hub_core::state::command::Entry;
+use hub_core::state::{Answer, Fleet, LEVEL, Refused, too_new};
+use hub_raft::{InitError, Machine, Stop};
+use proto_model::limits;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tonic::Status;
+
+use super::data_dir::Dir;
+
+pub type Raft = hub_raft::Raft<Replicated>;
+/// The state machine and the index of its last applied entry.
+pub type Applied = hub_raft::Applied<Replicated>;
+
+#[derive(Clone)]
+pub struct Replicated {
+    fleet: Fleet,
+    /// Fleet at the last revision at which replicas compare state digests.
+    checkpoint: Option<Arc<Fleet>>,
+}
+
+impl Replicated {
+    pub fn new(fleet: Fleet) -> Self {
+        Self { fleet, checkpoint: None }
+    }
+
+    pub fn into_fleet(self) -> Fleet {
+        self.fleet
+    }
+}
+
+/// The result of applying an entry, returned to the leader that proposed it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// Applied. Contains the results for operators, by request id.
+    Done(Vec<(String, String)>),
+    /// Rejected, because the entry was computed from a different revision.
+    Stale,
+    /// Rejected, with the reason.
+    Refused(String),
+}
+
+impl Outcome {
+    fn of(result: Result<Vec<Answer>, Refused>) -> Self {
+        match result {
+            Ok(answers) => Self::Done(
+                answers
+                    .into_iter()
+                    .filter_map(|answer| match answer {
+                        Answer::Done => None,
+                        Answer::Operator { request, message } => Some((request, message)),
+                    })
+                    .collect(),
+            ),
+            Err(Refused::Parent { .. }) => Self::Stale,
+            Err(refused) => Self::Refused(refused.to_string()),
+        }
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+impl Machine for Replicated {
+    fn apply(&mut self, _: u64, entry: &[u8]) -> Result<Vec<u8>, Stop> {
+        let entry = Entry::decode(entry).map_err(|error| Stop(error.to_string()))?;
+        if let Some(level) = too_new(&entry) {
+            let message = format!(
+                "the hub moved to feature level {level}, but this version supports only up to {LEVEL}; \
+                     upgrade drover-hub"
+            );
+            return Err(Stop(message));
+        }
+        let outcome = Outcome::of(self.fleet.apply(&entry));
+        if matches!(outcome, Outcome::Done(_)) && self.fleet.revision.is_multiple_of(limits::AGREE_REVISIONS) {
+            self.checkpoint = Some(Arc::new(self.fleet.clone()));
+        }
+        serde_json::to_vec(&outcome).map_err(|error| Stop(error.to_string()))
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        self.fleet.encode()
+    }
+
+    fn restore(bytes: &[u8]) -> Result<Self, Stop> {
+        Fleet::decode(bytes).map(Self::new).map_err(|error| Stop(error.to_string()))
+    }
+}
+
+pub fn fleet(applied: &Applied) -> &Fleet {
+    &applied.machine.fleet
+}
+
+/// An immutable, cheaply cloned view of Fleet at one log index.
+#[derive(Clone)]
+pub struct FleetState {
+    pub index: u64,
+    machine: Arc<Replicated>,
+}
+
+impl FleetState {
+    pub fn of(applied: &Applied) -> Self {
+        Self { index: applied.index, machine: Arc::clone(&applied.machine) }
+    }
+
+    pub fn fleet(&self) -> &Fleet {
+        &self.machine.fleet
+    }
+
+    /// Fleet at the last revision at which replicas compare state digests.
+    pub fn checkpoint(&self) -> Option<Arc<Fleet>> {
+        self.machine.checkpoint.clone()
+    }
+}
+
+/// Read access to the state that this replica has applied.
+#[derive(Clone)]
+pub(crate) struct LogReader(watch::Receiver<Applied>);
+
+impl LogReader {
+    pub(crate) fn new(raft: &Raft) -> Self {
+        Self(raft.applied())
+    }
+
+    pub(crate) fn state(&self) -> FleetState {
+        FleetState::of(&self.0.borrow())
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Applied> {
+        self.0.clone()
+    }
+
+    /// Waits, for a limited time, until this replica has applied `min_applied_index`.
+    pub(crate) async fn state_at(&self, min_applied_index: u64) -> Result<FleetState, Status> {
+        let mut applied = self.subscribe();
+        let wait = Duration::from_secs(limits::MIN_APPLIED_WAIT_SECS_MAX);
+        match tokio::time::timeout(wait, applied.wait_for(|now| now.index >= min_applied_index)).await {
+            Ok(Ok(now)) => Ok(FleetState::of(&now)),
+            Ok(Err(_)) => Err(Status::unavailable("the hub is stopping; try again")),
+            Err(_) => Err(Status::unavailable(format!(
+                "this replica has not applied log entry {min_applied_index} yet; try again, or use another replica"
+            ))),
+        }
+    }
+}
+
+/// Creates the log of a new hub and returns the id of its first replica.
+pub async fn create_log(dir: &Dir) -> Result<u64, InitError> {
+    make(dir, hub_raft::found).await
+}
+
+/// Creates the log of a joining replica and returns its id.
+pub async fn create_joining_log(dir: &Dir) -> Result<u64, InitError> {
+    make(dir, hub_raft::join).await
+}
+
+async fn make(dir: &Dir, make: fn(&Path) -> Result<u64, InitError>) -> Result<u64, InitError> {
+    let path = dir.raft();
+    match spawn_blocking(move || make(&path)).await {
+        Ok(result) => result,
+        // The task is never aborted, so it panicked, which has been printed to stderr.
+        Err(_) => Err(InitError::Exists { dir: dir.raft() }),
+    }
+}
