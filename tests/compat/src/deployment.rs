@@ -47,10 +47,7 @@ const COMMANDS: [&str; 12] = [
     "hub status",
 ];
 
-/// Runs a fleet and writes the fixtures. Returns the single records that it came across.
-///
-/// # Errors
-/// A program fails.
+/// Runs a fleet and writes the fixtures. Returns samples of the individual records that it produced.
 pub fn record(folder: &Path) -> Result<Vec<Sample>> {
     let mut fleet = Fleet::new()?;
     fleet.hub_args(&HUB_ARGS);

@@ -11,10 +11,6 @@ use tests_tools::{Program, tools};
 const FLAGS: &str = "flags.txt";
 const PROTOBUF: &str = "protobuf.binpb";
 
-/// Writes the fixtures.
-///
-/// # Errors
-/// A program fails.
 pub fn record(folder: &Path) -> Result<()> {
     crate::save_list(&folder.join(FLAGS), &flags()?)?;
     buf(&["build", "--exclude-source-info", "--output"], &folder.join(PROTOBUF))

@@ -44,10 +44,6 @@ fn start_cluster() -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Writes the fixtures.
-///
-/// # Errors
-/// The API server or the store fails.
 #[tokio::main]
 pub async fn record(folder: &Path) -> Result<()> {
     let cluster = start_cluster()?;

@@ -45,10 +45,6 @@ impl Log {
     }
 }
 
-/// Writes the fixture.
-///
-/// # Errors
-/// The file cannot be written.
 pub fn record(folder: &Path, logs: Vec<Log>) -> Result<()> {
     crate::save(&folder.join(FILE), &logs)
 }

@@ -17,10 +17,6 @@ const FILE: &str = "serde-names.txt";
 const CRATES: [&str; 8] =
     ["proto/model", "hub/core", "hub/raft", "hub/server", "hub/cli", "spoke/core", "spoke/kube", "spoke/agent"];
 
-/// Writes the fixture.
-///
-/// # Errors
-/// A source file cannot be read or parsed.
 pub fn record(folder: &Path) -> Result<()> {
     crate::save_list(&folder.join(FILE), &scan()?.0.into_iter().collect())
 }

@@ -31,10 +31,6 @@ struct Collected {
     shapes: BTreeSet<String>,
 }
 
-/// Runs the simulation.
-///
-/// # Errors
-/// The hub refuses one of the commands that the simulation does not cover.
 pub fn collect() -> Result<(Vec<Log>, Vec<Sample>)> {
     let collected = Rc::new(RefCell::new(Collected::default()));
     for seed in 0..SEEDS {

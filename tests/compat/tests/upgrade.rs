@@ -9,7 +9,7 @@ use tests_tools::{Cluster, Options, Program, sys, tools};
 use tests_wire::hub::config_map;
 use tests_wire::replicas::Replicas;
 
-/// `dark` is offline during the upgrade and comes back with its old spoke.
+/// The cluster `dark` is offline during the upgrade and reconnects with its old spoke.
 const CLUSTERS: [&str; 3] = ["kube", "memory", "dark"];
 
 struct Upgrade {

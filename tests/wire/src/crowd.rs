@@ -1,11 +1,12 @@
-//! Many spokes in this process, each over a cluster in memory: a fleet of some size on a small machine.
+//! Runs many spokes in this process, each with an in-memory cluster, so that a large fleet fits on a small machine.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use parking_lot::Mutex;
 use proto_model::token::JoinToken;
 use spoke_agent::Config;
 use spoke_memory::Memory;
@@ -13,93 +14,77 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// Between the starts of two spokes: a hub lets so many join a second.
-const PACE: Duration = Duration::from_millis(25);
+/// Delay between spoke starts, because the hub rate-limits joins.
+const START_INTERVAL: Duration = Duration::from_millis(25);
 
-/// They end when it is dropped.
+/// The spokes stop when the pool is dropped.
 pub struct Crowd {
     runtime: Option<Runtime>,
     dir: PathBuf,
-    sites: Mutex<BTreeMap<String, Site>>,
+    spokes: Mutex<BTreeMap<String, RunningSpoke>>,
 }
 
-/// A spoke that runs, until `stop` says something or is gone.
-struct Site {
+/// Runs until `stop` fires or is dropped.
+struct RunningSpoke {
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
 impl Crowd {
-    /// Nobody yet. Their clusters and ledgers will lie in a folder.
-    ///
-    /// # Errors
-    /// The system gives no threads.
+    /// Creates an empty pool that stores its clusters and ledgers in `dir`.
     pub fn new(dir: &Path) -> Result<Self> {
-        // Another test of this process may have done so.
+        // Another test in this process may have installed it already.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-        Ok(Self { runtime: Some(runtime), dir: dir.to_path_buf(), sites: Mutex::default() })
+        Ok(Self { runtime: Some(runtime), dir: dir.to_path_buf(), spokes: Mutex::default() })
     }
 
-    /// Starts so many more, called by a name and their numbers, with a token that is good for all of them. Returns once the
-    /// last one has begun.
-    ///
-    /// # Errors
-    /// The token is none, or the disk.
+    /// Starts `count` spokes named `{name}-000`, `{name}-001`, ... with a shared join token. Does not wait for them to
+    /// join.
     pub fn join(&self, name: &str, count: usize, token: &str) -> Result<()> {
         let token = JoinToken::parse(token)?;
-        (0..count).try_for_each(|number| self.begin(&format!("{name}-{number:03}"), Some(token.clone())))
+        (0..count).try_for_each(|number| self.start_spoke(&format!("{name}-{number:03}"), Some(token.clone())))
     }
 
-    /// Ends the spokes of some clusters. What these run stays as it is.
-    ///
-    /// # Errors
-    /// One of them does not run.
+    /// Stops the named spokes and leaves their clusters unchanged.
     pub fn go_dark(&self, names: &[String]) -> Result<()> {
         for name in names {
-            let site = self.sites().remove(name).with_context(|| format!("{name} does not run"))?;
-            // It may have ended by itself.
-            let _ = site.stop.send(());
-            self.runtime()?.block_on(site.task)?;
+            let spoke = self.spokes.lock().remove(name).with_context(|| format!("{name} is not running"))?;
+            // It may have exited already.
+            let _ = spoke.stop.send(());
+            self.runtime()?.block_on(spoke.task)?;
         }
         Ok(())
     }
 
-    /// Starts them again, over the same clusters.
-    ///
-    /// # Errors
-    /// The disk.
+    /// Restarts stopped spokes with their existing clusters.
     pub fn come_back(&self, names: &[String]) -> Result<()> {
-        names.iter().try_for_each(|name| self.begin(name, None))
+        names.iter().try_for_each(|name| self.start_spoke(name, None))
     }
 
-    fn begin(&self, name: &str, token: Option<JoinToken>) -> Result<()> {
+    fn start_spoke(&self, name: &str, token: Option<JoinToken>) -> Result<()> {
         let dir = self.dir.join(name);
         let memory = Memory::open(&dir.join("cluster"), name)?;
         let config = Config::new(dir, name.to_owned(), token);
         let (stop, stopped) = oneshot::channel::<()>();
         let task = self.runtime()?.spawn(async move {
             let stopped = async { drop(stopped.await) };
-            // One that fails is not heard any more, and whoever waits for it says so.
+            // A failed spoke stops reporting, which fails the test that waits for it.
             let _ = spoke_agent::run(config, Arc::new(memory), stopped).await;
         });
-        self.sites().insert(name.to_owned(), Site { stop, task });
-        std::thread::sleep(PACE);
+        self.spokes.lock().insert(name.to_owned(), RunningSpoke { stop, task });
+        std::thread::sleep(START_INTERVAL);
         Ok(())
     }
 
     fn runtime(&self) -> Result<&Runtime> {
-        self.runtime.as_ref().context("the crowd has gone")
-    }
-
-    fn sites(&self) -> MutexGuard<'_, BTreeMap<String, Site>> {
-        self.sites.lock().unwrap_or_else(PoisonError::into_inner)
+        self.runtime.as_ref().context("the spoke pool has shut down")
     }
 }
 
 impl Drop for Crowd {
     fn drop(&mut self) {
-        // Some wait for a hub that has ended.
+        // Do not block: some spokes are waiting for a hub that has exited.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }

@@ -1,6 +1,6 @@
-/* Faults of the disk and of the clock, for one process that loads this before the C library.
+/* Injects disk and clock faults into a process that loads this library with LD_PRELOAD.
  *
- * The test writes what is wrong into a file that the process maps: see faults.rs, which has the same order of fields. */
+ * The test writes the settings to a file that the process maps. The field order must match faults.rs. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -13,10 +13,10 @@
 #include <unistd.h>
 
 struct faults {
-    volatile int64_t sync_errno;   /* fsync and fdatasync fail with this */
-    volatile int64_t write_errno;  /* writes to files fail with this */
-    volatile int64_t sync_millis;  /* fsync and fdatasync take so much longer */
-    volatile int64_t clock_millis; /* how far the wall clock is off */
+    volatile int64_t sync_errno;   /* fsync and fdatasync fail with this errno */
+    volatile int64_t write_errno;  /* writes to files fail with this errno */
+    volatile int64_t sync_millis;  /* latency added to fsync and fdatasync */
+    volatile int64_t clock_millis; /* offset added to the wall clock */
 };
 
 static const struct faults none;
@@ -52,7 +52,7 @@ int fsync(int file) { return sync_with(NEXT(fsync), file); }
 
 int fdatasync(int file) { return sync_with(NEXT(fdatasync), file); }
 
-/* Sockets and pipes are no disk, and a log must be able to say what went wrong. */
+/* Writes to sockets, pipes and log output never fail, so that the process can still report the error. */
 static int refuses(int file) {
     struct stat about;
     if (faults()->write_errno == 0 || file <= STDERR_FILENO || fstat(file, &about) != 0 || !S_ISREG(about.st_mode)) return 0;

@@ -1,5 +1,6 @@
-//! Disks that fail, are full or slow, and clocks that jump, for one process each: a small library between it and the C
-//! library does as a file says that the test writes.
+//! Injects disk errors, disk latency and clock jumps into one process.
+//!
+//! An `LD_PRELOAD` library intercepts libc calls and reads its settings from a file that the test writes.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -10,20 +11,20 @@ use std::sync::OnceLock;
 use anyhow::{Context as _, Result, ensure};
 use tests_tools::fleet::run;
 
-/// What is wrong, in the order in which the library reads it.
+/// The faults to inject, in the order in which the library reads them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Wrong {
-    /// Every fsync fails with this error number; 0: none does.
+    /// The errno with which every fsync fails; 0 disables the fault.
     pub sync_errno: i32,
-    /// Every write to a file does.
+    /// The errno with which every file write fails; 0 disables the fault.
     pub write_errno: i32,
-    /// Every fsync takes so much longer.
+    /// Latency added to every fsync.
     pub sync_millis: i64,
-    /// How far the wall clock is off.
+    /// Offset added to the wall clock.
     pub clock_millis: i64,
 }
 
-/// The faults of one process.
+/// Controls the faults of one process.
 #[derive(Debug)]
 pub struct Faults {
     path: PathBuf,
@@ -31,39 +32,30 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// Nothing is wrong yet. `path` is the file that says so.
-    ///
-    /// # Errors
-    /// The disk, or there is no C compiler.
+    /// Creates the settings file at `path`, with no faults enabled.
     pub fn new(path: PathBuf) -> Result<Self> {
         let file = File::options().create(true).truncate(true).write(true).open(&path);
-        let faults = Self { file: file.with_context(|| format!("cannot make {}", path.display()))?, path };
+        let faults = Self { file: file.with_context(|| format!("cannot create {}", path.display()))?, path };
         faults.set(Wrong::default())?;
         Ok(faults)
     }
 
-    /// From now on this is wrong, and nothing else.
-    ///
-    /// # Errors
-    /// The disk.
-    pub fn set(&self, wrong: Wrong) -> Result<()> {
-        let Wrong { sync_errno, write_errno, sync_millis, clock_millis } = wrong;
+    /// Replaces all active faults.
+    pub fn set(&self, config: Wrong) -> Result<()> {
+        let Wrong { sync_errno, write_errno, sync_millis, clock_millis } = config;
         let fields = [i64::from(sync_errno), i64::from(write_errno), sync_millis, clock_millis];
         let bytes: Vec<u8> = fields.iter().flat_map(|field| field.to_ne_bytes()).collect();
         Ok(self.file.write_all_at(&bytes, 0)?)
     }
 
-    /// The environment of a process that is to have them.
-    ///
-    /// # Errors
-    /// There is no C compiler.
+    /// Environment variables that enable fault injection in a process. Needs a C compiler.
     pub fn environment(&self) -> Result<[(String, String); 2]> {
         let library = library()?.display().to_string();
         Ok([("LD_PRELOAD".into(), library), ("DROVER_TEST_FAULTS".into(), self.path.display().to_string())])
     }
 }
 
-/// The library, built once for all tests of a process.
+/// Builds the library once per test process.
 fn library() -> Result<&'static Path> {
     static BUILT: OnceLock<Result<(tempfile::TempDir, PathBuf), String>> = OnceLock::new();
     let built = BUILT.get_or_init(|| build().map_err(|error| format!("{error:#}")));
@@ -77,6 +69,6 @@ fn build() -> Result<(tempfile::TempDir, PathBuf)> {
     let mut compile = Command::new("cc");
     compile.args(["-O1", "-shared", "-fPIC", "-Wall", "-Werror", "-o"]).arg(&library).arg(&source).arg("-ldl");
     run(compile)?;
-    ensure!(library.is_file(), "the C compiler made nothing");
+    ensure!(library.is_file(), "the C compiler produced no library");
     Ok((dir, library))
 }

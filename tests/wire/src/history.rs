@@ -1,20 +1,20 @@
-//! What spokes wrote into their logs, held against what must always be: one content for each generation, nothing older
-//! after something newer, and no deletion that nobody asked for.
+//! Checks a spoke's log against three invariants: each generation has one assignment root, generations never decrease,
+//! and only expected objects are deleted.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
 
-/// What one spoke has held, in its order, and which objects it has deleted.
+/// The assignments that one spoke accepted and the objects that it deleted, in log order.
 #[derive(Debug, Default)]
 pub struct History {
-    /// Generations and their roots.
+    /// Generation and assignment root.
     pub held: Vec<(u64, String)>,
-    /// Objects, as they are named in messages.
+    /// Object names as the log prints them.
     pub deleted: Vec<String>,
 }
 
-/// The value of a field of a line: one word, or whatever stands in quotes.
+/// Extracts the value of `name=value` or `name="value"` from a log line.
 fn field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = line.split_once(&format!(" {name}="))?;
     match rest.strip_prefix('"') {
@@ -24,16 +24,12 @@ fn field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
 }
 
 impl History {
-    /// Reads the log of a spoke.
-    ///
-    /// # Errors
-    /// A line is not as the spoke writes it.
     pub fn read(log: &str) -> Result<Self> {
         let mut history = Self::default();
         for line in log.lines() {
-            let of = |name| field(line, name).with_context(|| format!("no {name} in {line:?}"));
+            let value_of = |name| field(line, name).with_context(|| format!("no {name} in {line:?}"));
             if line.contains("holds what the hub assigned") {
-                history.held.push((of("generation")?.parse()?, of("root")?.to_owned()));
+                history.held.push((value_of("generation")?.parse()?, value_of("root")?.to_owned()));
             }
             if line.contains("deletes an object") {
                 let (_, rest) = line.split_once("object=").with_context(|| format!("no object in {line:?}"))?;
@@ -43,22 +39,19 @@ impl History {
         Ok(history)
     }
 
-    /// Holds it against what must always be; `deletes`: what somebody asked to be deleted.
-    ///
-    /// # Errors
-    /// What is not so.
+    /// Checks the invariants. `deletes` lists the objects that may be deleted.
     pub fn check(&self, deletes: &[&str]) -> Result<()> {
-        ensure!(!self.held.is_empty(), "it never held anything");
+        ensure!(!self.held.is_empty(), "the spoke never accepted an assignment");
         let mut known: BTreeMap<u64, &str> = BTreeMap::new();
         let mut newest = 0;
         for (generation, root) in &self.held {
             ensure!(*generation >= newest, "generation {generation} came after {newest}");
             newest = *generation;
             let first = known.entry(*generation).or_insert(root);
-            ensure!(first == root, "generation {generation} was {first}, and then {root}");
+            ensure!(first == root, "generation {generation} changed its root from {first} to {root}");
         }
         for object in &self.deleted {
-            ensure!(deletes.iter().any(|asked| object.contains(asked)), "nobody asked that {object} is deleted");
+            ensure!(deletes.iter().any(|asked| object.contains(asked)), "unexpected deletion of {object}");
         }
         Ok(())
     }
@@ -75,15 +68,15 @@ mod tests {
     }
 
     #[test]
-    fn each_thing_that_must_not_be_is_found() {
+    fn detects_each_invariant_violation() {
         let held = |generation, root| format!("holds what the hub assigned generation={generation} root={root}");
         let (one, two, other) = (held(1, "aa"), held(2, "bb"), held(2, "cc"));
-        let gone = "deletes an object object=ConfigMap shop/web uid=\"u-1\"";
-        let check = |lines: &[&str], asked: &[&str]| History::read(&log(lines)).unwrap().check(asked);
-        assert!(check(&[&one, &two, &two, gone], &["shop/web"]).is_ok());
+        let deletion = "deletes an object object=ConfigMap shop/web uid=\"u-1\"";
+        let check = |lines: &[&str], expected: &[&str]| History::read(&log(lines)).unwrap().check(expected);
+        assert!(check(&[&one, &two, &two, deletion], &["shop/web"]).is_ok());
         assert!(check(&[&two, &one], &[]).unwrap_err().to_string().contains("came after"));
-        assert!(check(&[&two, &other], &[]).unwrap_err().to_string().contains("and then"));
-        assert!(check(&[&one, gone], &["shop/db"]).unwrap_err().to_string().contains("nobody asked"));
+        assert!(check(&[&two, &other], &[]).unwrap_err().to_string().contains("changed its root"));
+        assert!(check(&[&one, deletion], &["shop/db"]).unwrap_err().to_string().contains("unexpected deletion"));
         assert!(check(&[], &[]).is_err());
     }
 }

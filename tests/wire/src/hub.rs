@@ -1,4 +1,4 @@
-//! A hub as a real process over a fresh repository, and what operators do with it.
+//! Runs a hub process on a fresh Git repository and provides clients for its APIs.
 
 use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,10 +26,10 @@ use tonic::{Response, Status};
 
 use crate::PATIENCE;
 
-/// What the key of a hub's CA is sealed for in its directory.
+/// The context with which the hub seals its CA key on disk.
 const AUTHORITY_KEY: &[u8] = b"drover ca key";
 
-/// Clusters `a` and `b`, and the bundle `web` that both run.
+/// Declares clusters `a` and `b`, and a bundle `web` that targets both.
 pub const DECLARATIONS: &str = "\
 apiVersion: drover.dev/v1alpha1
 kind: Cluster
@@ -57,164 +57,120 @@ pub fn config_map(name: &str, value: &str) -> String {
 /// A certificate and its key, both PEM.
 #[derive(Clone, Debug)]
 pub struct Credentials {
-    /// The certificate, leaf first.
     pub certificate: String,
-    /// The private key.
     pub key: String,
 }
 
-/// A hub that runs, and all that its directory holds.
+/// A running hub, with access to its data directory.
 pub struct Hub {
-    /// Its process, its repository, and real spokes.
+    /// The hub process, its repository and any spoke processes.
     pub fleet: Fleet,
     /// The first administrator's context.
     pub context: Context,
-    /// Its CA and MACs, for what only a thief of its directory could make.
+    /// The hub's CA and MAC keys, for crafting credentials and fences that its API would never issue.
     pub identity: Identity,
     requests: AtomicU64,
 }
 
 impl Hub {
-    /// A hub over a repository with [`DECLARATIONS`] and one object.
-    ///
-    /// # Errors
-    /// A program is missing or fails.
+    /// Starts a hub on a repository with [`DECLARATIONS`] and one object.
     pub fn start() -> Result<Self> {
         Self::start_with(&[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])
     }
 
-    /// A hub over a repository with these files.
-    ///
-    /// # Errors
-    /// A program is missing or fails.
+    /// Starts a hub on a repository with these files, and waits until it has published them.
     pub fn start_with(files: &[(&str, &str)]) -> Result<Self> {
         let hub = Self::start_with_args(files, &[])?;
-        // Clusters take turns in the order in which the hub learned of them. Joins that race the first commit would shuffle it.
+        // Rollouts order clusters by when the hub learned of them. Joins racing the first commit would change that
+        // order.
         let head = hub.head()?;
         hub.fleet.wait("the first commit is published", |status| status["sources"][0]["commit"] == *head)?;
         Ok(hub)
     }
 
-    /// A hub over a repository with these files, started with more arguments.
-    ///
-    /// # Errors
-    /// A program is missing or fails.
+    /// Starts a hub with extra arguments. Does not wait for the first publish.
     pub fn start_with_args(files: &[(&str, &str)], args: &[&str]) -> Result<Self> {
         let mut fleet = Fleet::new()?;
         fleet.hub_args(args);
         for (path, text) in files {
             fleet.repo.write(path, text)?;
         }
-        fleet.repo.commit("the first")?;
+        fleet.repo.commit("initial commit")?;
         fleet.start_hub()?;
-        let context = serde_json::from_slice(&fs::read(fleet.context())?).context("the context file is no JSON")?;
+        let context =
+            serde_json::from_slice(&fs::read(fleet.context())?).context("the context file is not valid JSON")?;
         let dir = Dir::new(fleet.hub_dir());
         let identity = Identity::load(&dir, &SealingKey::load(&dir.sealing_key())?)?;
         Ok(Self { fleet, context, identity, requests: AtomicU64::new(0) })
     }
 
-    /// Kills the process, as a loss of power would, and starts it again.
-    ///
-    /// # Errors
-    /// It does not come back.
+    /// Kills the hub with SIGKILL and starts it again.
     pub fn restart(&mut self) -> Result<()> {
         self.fleet.kill_hub();
         self.fleet.start_hub()
     }
 
-    /// Its process id.
-    ///
-    /// # Errors
-    /// It does not run.
     pub fn pid(&self) -> Result<u32> {
-        self.fleet.hub_pid().context("the hub does not run")
+        self.fleet.hub_pid().context("the hub is not running")
     }
 
-    /// Writes a file and commits it; the full id is the answer.
-    ///
-    /// # Errors
-    /// Git fails.
+    /// Writes and commits a file. Returns the full commit id.
     pub fn commit(&self, path: &str, text: &str) -> Result<String> {
         self.fleet.repo.write(path, text)?;
         self.fleet.repo.commit("a change")
     }
 
-    /// The id of the newest commit.
-    ///
-    /// # Errors
-    /// Git fails.
     pub fn head(&self) -> Result<String> {
         Ok(self.fleet.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned())
     }
 
-    /// Its address, as every token of it says.
-    ///
-    /// # Errors
-    /// The context file names none.
+    /// The address that the hub advertises in tokens.
     pub fn address(&self) -> Result<&str> {
         Ok(self.context.addresses.first().context("no address in the context file")?)
     }
 
-    /// A connection that is made with the first call. Its windows are as small as a real spoke's.
-    ///
-    /// # Errors
-    /// The credentials are no PEM.
+    /// A lazily connected channel with the same small flow-control windows as a real spoke.
     pub fn channel(&self, credentials: Option<&Credentials>) -> Result<Channel> {
         channel(&self.context, self.address()?, credentials)
     }
 
-    /// The first administrator's credentials.
     #[must_use]
     pub fn admin(&self) -> Credentials {
         Credentials { certificate: self.context.certificate.clone(), key: self.context.key.clone() }
     }
 
-    /// The control API, with these credentials.
-    ///
-    /// # Errors
-    /// The credentials are no PEM.
     pub fn control(&self, credentials: Option<&Credentials>) -> Result<ControlClient<Channel>> {
         let client = ControlClient::new(self.channel(credentials)?);
         Ok(client.max_decoding_message_size(64 * limits::CONTROL_MESSAGE_BYTES_MAX))
     }
 
-    /// Waits until the status is as wanted.
-    ///
-    /// # Errors
-    /// It is not in time; the error carries the last one.
-    pub async fn status_until(&self, wanted: impl Fn(&StatusResponse) -> bool) -> Result<StatusResponse> {
+    /// Watches the status until it matches. On timeout the error includes the last status.
+    pub async fn status_until(&self, predicate: impl Fn(&StatusResponse) -> bool) -> Result<StatusResponse> {
         let mut control = self.control(Some(&self.admin()))?;
         let mut watch = control.watch(StatusRequest::default()).await?.into_inner();
         let mut last = None;
-        let look = async {
+        let wait = async {
             while let Some(status) = watch.message().await? {
-                if wanted(&status) {
+                if predicate(&status) {
                     return Ok(status);
                 }
                 last = Some(status);
             }
             bail!("the watch ended")
         };
-        match tokio::time::timeout(PATIENCE, look).await {
+        match tokio::time::timeout(PATIENCE, wait).await {
             Ok(found) => found,
-            Err(_) => bail!("the status was never as wanted; the last: {last:#?}"),
+            Err(_) => bail!("timed out waiting for the status; last seen: {last:#?}"),
         }
     }
 
-    /// What is known of one cluster.
-    ///
-    /// # Errors
-    /// The hub does not answer, or knows no such cluster.
     pub async fn cluster(&self, name: &str) -> Result<Cluster> {
-        let ask = GetRequest { what: Some(What::Clusters(GetClusters {})), min_applied_index: 0 };
-        let all = self.control(Some(&self.admin()))?.get(ask).await?.into_inner().clusters;
-        all.into_iter().find(|one| one.cluster == name).with_context(|| format!("no cluster {name}"))
+        let request = GetRequest { what: Some(What::Clusters(GetClusters {})), min_applied_index: 0 };
+        let items = self.control(Some(&self.admin()))?.get(request).await?.into_inner().clusters;
+        items.into_iter().find(|info| info.cluster == name).with_context(|| format!("no cluster {name}"))
     }
 
     /// Executes a command as the first administrator.
-    ///
-    /// # Errors
-    /// As the hub says.
     pub async fn execute(&self, command: Command) -> Result<ExecuteResponse, Status> {
         let request_id = format!("request-{}", self.requests.fetch_add(1, Ordering::Relaxed));
         let request = ExecuteRequest { request_id, reason: "a test".into(), command: Some(command) };
@@ -222,20 +178,13 @@ impl Hub {
         control.execute(request).await.map(Response::into_inner)
     }
 
-    /// A join token for clusters of these names.
-    ///
-    /// # Errors
-    /// The hub refuses.
+    /// Creates a join token for the cluster name pattern `names`.
     pub async fn token(&self, names: &str, uses: u32, ttl_secs: u64) -> Result<JoinToken> {
-        let ask = CreateJoinToken { names: vec![names.into()], uses, ttl_secs, ..Default::default() };
-        let answer = self.execute(Command::CreateJoinToken(ask)).await?;
-        Ok(JoinToken::parse(&answer.token)?)
+        let request = CreateJoinToken { names: vec![names.into()], uses, ttl_secs, ..Default::default() };
+        let response = self.execute(Command::CreateJoinToken(request)).await?;
+        Ok(JoinToken::parse(&response.token)?)
     }
 
-    /// Asks to join.
-    ///
-    /// # Errors
-    /// As the hub says.
     pub async fn join(&self, token: &JoinToken, cluster: &str, key: &KeyPair) -> Result<JoinResponse, Status> {
         let internal = |error: anyhow::Error| Status::internal(error.to_string());
         let request = JoinRequest {
@@ -248,10 +197,7 @@ impl Hub {
         client.join(request).await.map(Response::into_inner)
     }
 
-    /// Asks to renew a certificate that may have ended.
-    ///
-    /// # Errors
-    /// As the hub says.
+    /// Requests renewal of a certificate, which may have expired.
     pub async fn renew(&self, certificate: &str, key: &KeyPair) -> Result<JoinResponse, Status> {
         let internal = |error: anyhow::Error| Status::internal(error.to_string());
         let request = RenewRequest {
@@ -262,18 +208,12 @@ impl Hub {
         client.renew(request).await.map(Response::into_inner)
     }
 
-    /// The hub's own signature under a key, as if it had been asked at another time.
-    ///
-    /// # Errors
-    /// The name cannot stand in a certificate.
+    /// Signs a certificate for `key` with the hub's CA, as if issued at time `at`.
     pub fn sign(&self, key: &KeyPair, name: &Name, at: SystemTime) -> Result<String> {
         Ok(self.identity.authority.sign(&Request::parse(&csr(key)?)?, name, at)?)
     }
 
-    /// The hub's CA under the id of another hub.
-    ///
-    /// # Errors
-    /// The directory cannot be read.
+    /// Loads this hub's CA with a different hub id.
     pub fn authority_of(&self, hub_id: &str) -> Result<Authority> {
         let dir = Dir::new(self.fleet.hub_dir());
         let sealed = fs::read(dir.authority_key())?;
@@ -283,25 +223,18 @@ impl Hub {
     }
 }
 
-/// Credentials that an authority makes for a new key.
-///
-/// # Errors
-/// The name cannot stand in a certificate.
+/// Issues a certificate for a new key.
 pub fn issue(authority: &Authority, name: &Name, at: SystemTime) -> Result<Credentials> {
     let (certificate, key) = authority.issue(name, at)?;
     Ok(Credentials { certificate, key: key.to_string() })
 }
 
-/// A moment so many seconds ago.
 #[must_use]
 pub fn ago(secs: u64) -> SystemTime {
     SystemTime::now() - Duration::from_secs(secs)
 }
 
-/// A connection to one replica of a hub, made with the first call.
-///
-/// # Errors
-/// The credentials are no PEM.
+/// A lazily connected channel to one hub replica.
 pub fn channel(context: &Context, address: &str, credentials: Option<&Credentials>) -> Result<Channel> {
     let mut tls =
         ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&context.ca)).domain_name(proto_wire::SERVER_NAME);
@@ -314,10 +247,7 @@ pub fn channel(context: &Context, address: &str, credentials: Option<&Credential
     Ok(endpoint.tls_config(tls)?.connect_lazy())
 }
 
-/// A certificate signing request for a key, PEM.
-///
-/// # Errors
-/// The key cannot sign.
+/// A PEM certificate signing request.
 pub fn csr(key: &KeyPair) -> Result<Vec<u8>> {
     Ok(CertificateParams::default().serialize_request(key)?.pem()?.into_bytes())
 }

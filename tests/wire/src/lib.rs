@@ -1,5 +1,5 @@
-//! A hub as a real process, and the other ends of its streams: spokes that a test plays by hand, operators, strangers,
-//! and whole runs of `drover up`.
+//! Test harness that runs real hub processes and their peers: scripted spokes, operators, unauthorized clients and
+//! `drover up`.
 
 pub mod crowd;
 pub mod faults;
@@ -18,20 +18,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
-/// Long enough for any step of a test that works.
+/// Timeout for any single step of a test.
 pub const PATIENCE: Duration = tests_tools::fleet::WAIT;
-/// Between two looks at something that must change.
-const POLL: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// Looks again and again until it is so; others get to run in between.
-///
-/// # Errors
-/// It is not so in time, or looking fails.
-pub async fn until(what: &str, mut is_so: impl AsyncFnMut() -> Result<bool>) -> Result<()> {
+/// Polls until the condition holds, yielding to other tasks in between.
+pub async fn until(description: &str, mut predicate: impl AsyncFnMut() -> Result<bool>) -> Result<()> {
     let deadline = Instant::now() + PATIENCE;
-    while !is_so().await? {
-        ensure!(Instant::now() < deadline, "waited in vain for: {what}");
-        tokio::time::sleep(POLL).await;
+    while !predicate().await? {
+        ensure!(Instant::now() < deadline, "timed out waiting for: {description}");
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

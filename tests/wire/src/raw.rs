@@ -1,4 +1,4 @@
-//! The sync service, called with whatever bytes a test likes.
+//! A sync service client that sends arbitrary bytes as messages.
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message as _;
@@ -11,9 +11,6 @@ use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
 /// Opens a stream that sends these bytes, each item as one gRPC message.
-///
-/// # Errors
-/// The hub refuses the call, or cannot be reached.
 pub async fn connect(
     channel: Channel,
     messages: impl Stream<Item = Bytes> + Send + 'static,

@@ -1,4 +1,4 @@
-//! A spoke that a test plays by hand: it follows the hub only as far as the test lets it.
+//! A scripted spoke that processes the hub's messages only when the test drives it.
 
 use std::collections::BTreeMap;
 
@@ -20,44 +20,39 @@ use tonic::{Status, Streaming};
 use crate::hub::{Credentials, Hub};
 use crate::{PATIENCE, raw};
 
-/// What a spoke keeps between its streams.
+/// Spoke state that survives reconnects.
 pub struct Spoke {
-    /// The name of its cluster.
     pub cluster: String,
-    /// Its certificate, PEM.
+    /// PEM.
     pub certificate: String,
-    /// Its key.
     pub key: KeyPair,
-    /// What its next Hello says.
+    /// Sent on the next connection.
     pub hello: Hello,
-    /// What it is assigned.
+    /// Current assignments by bundle.
     pub entries: BTreeMap<String, Entry>,
-    /// What it last reported.
+    /// The last report for each bundle.
     pub reports: BTreeMap<String, Report>,
     /// Variants and objects.
     pub bodies: BTreeMap<Digest, Vec<u8>>,
-    /// Deltas that it took.
+    /// Number of accepted deltas.
     pub deltas: usize,
-    /// Whether it reports what it took: a hub that hears nothing counts nothing as applied.
+    /// Suppresses reports, so that the hub counts nothing as applied.
     pub is_silent: bool,
 }
 
-/// A stream of a spoke, and what came through it.
+/// One sync stream, with statistics on received messages.
 pub struct Stream {
     out: mpsc::Sender<Bytes>,
     messages: Streaming<HubMessage>,
     reader: Reader,
-    /// Messages that came.
+    /// Number of messages received.
     pub count: usize,
-    /// The largest of them, in bytes.
+    /// Size of the largest message received.
     pub largest_bytes: usize,
 }
 
 impl Spoke {
-    /// A spoke that has just joined, with a token of its own.
-    ///
-    /// # Errors
-    /// The hub refuses.
+    /// Creates a join token and enrolls with it.
     pub async fn join(hub: &Hub, cluster: &str) -> Result<Self> {
         let token = hub.token(cluster, 1, 0).await?;
         let key = KeyPair::generate()?;
@@ -90,26 +85,19 @@ impl Spoke {
         })
     }
 
-    /// What it shows of itself.
     #[must_use]
     pub fn credentials(&self) -> Credentials {
         Credentials { certificate: self.certificate.clone(), key: self.key.serialize_pem() }
     }
 
-    /// Connects and says Hello.
-    ///
-    /// # Errors
-    /// The hub refuses the call.
+    /// Connects and sends Hello.
     pub async fn connect(&self, hub: &Hub) -> Result<Stream, Status> {
         let stream = self.open(hub).await?;
         stream.say(&ToHub::Hello(self.hello.clone())).await;
         Ok(stream)
     }
 
-    /// Joins, connects, and takes what it is assigned.
-    ///
-    /// # Errors
-    /// As of each.
+    /// Joins, connects and accepts the first assignments.
     pub async fn attached(hub: &Hub, cluster: &str) -> Result<(Self, Stream)> {
         let mut spoke = Self::join(hub, cluster).await?;
         let mut stream = spoke.connect(hub).await?;
@@ -117,10 +105,7 @@ impl Spoke {
         Ok((spoke, stream))
     }
 
-    /// Connects and says nothing yet.
-    ///
-    /// # Errors
-    /// The hub refuses the call.
+    /// Connects without sending Hello.
     pub async fn open(&self, hub: &Hub) -> Result<Stream, Status> {
         let channel = hub.channel(Some(&self.credentials())).map_err(|error| Status::internal(error.to_string()))?;
         let (out, messages) = mpsc::channel(16);
@@ -128,12 +113,9 @@ impl Spoke {
         Ok(Stream { out, messages, reader: Reader::default(), count: 0, largest_bytes: 0 })
     }
 
-    /// Takes what the hub says and does as it is told, until `done`.
-    ///
-    /// # Errors
-    /// The stream ends, or nothing comes in time.
+    /// Processes the hub's messages until `done` returns true.
     pub async fn follow(&mut self, stream: &mut Stream, done: impl Fn(&Self) -> bool) -> Result<()> {
-        let mut waiting: Option<Delta> = None;
+        let mut pending: Option<Delta> = None;
         while !done(self) {
             match stream.next().await?.context("the stream ended")? {
                 ToSpoke::Welcome { session_token, want_holding, want_reports, .. } => {
@@ -145,13 +127,13 @@ impl Spoke {
                         stream.say(&ToHub::Report(report.clone())).await;
                     }
                 }
-                ToSpoke::Delta(delta) => waiting = Some(delta),
-                ToSpoke::Variant(part) => self.keep(part.digest, part.base, &part.bytes)?,
-                ToSpoke::Body(part) => self.keep(part.digest, part.base, &part.bytes)?,
+                ToSpoke::Delta(delta) => pending = Some(delta),
+                ToSpoke::Variant(part) => self.store_body(part.digest, part.base, &part.bytes)?,
+                ToSpoke::Body(part) => self.store_body(part.digest, part.base, &part.bytes)?,
                 other => bail!("unexpected: {other:?}"),
             }
-            if let Some(delta) = waiting.take_if(|delta| self.has_all(delta)) {
-                self.take(delta, stream).await;
+            if let Some(delta) = pending.take_if(|delta| self.has_all_bodies(delta)) {
+                self.accept_delta(delta, stream).await;
             }
         }
         Ok(())
@@ -165,18 +147,23 @@ impl Spoke {
         self.entries.iter().map(|(name, entry)| (name.clone(), held(entry))).collect()
     }
 
-    fn keep(&mut self, digest: Digest, base: Option<Digest>, bytes: &[u8]) -> Result<()> {
+    fn store_body(&mut self, digest: Digest, base: Option<Digest>, bytes: &[u8]) -> Result<()> {
         let base = match base {
-            Some(base) => Some(self.bodies.get(&base).context("a base that this spoke does not hold")?.as_slice()),
+            Some(base) => Some(
+                self.bodies
+                    .get(&base)
+                    .context("the hub used a compression base that this spoke does not have")?
+                    .as_slice(),
+            ),
             None => None,
         };
         let body = compress::decompress(bytes, base, limits::OBJECT_BYTES_MAX)?;
-        ensure!(Digest::of(&body) == digest, "a body with another digest");
+        ensure!(Digest::of(&body) == digest, "body digest mismatch");
         self.bodies.insert(digest, body);
         Ok(())
     }
 
-    fn has_all(&self, delta: &Delta) -> bool {
+    fn has_all_bodies(&self, delta: &Delta) -> bool {
         delta.set.values().all(|entry| match entry {
             Entry::Remove(_) => true,
             Entry::Run(run) => self
@@ -187,8 +174,8 @@ impl Spoke {
         })
     }
 
-    /// Acks, and reports that all went well.
-    async fn take(&mut self, delta: Delta, stream: &Stream) {
+    /// Acknowledges a delta and reports its bundles as applied and healthy.
+    async fn accept_delta(&mut self, delta: Delta, stream: &Stream) {
         self.deltas += 1;
         self.hello.fence = delta.fence.clone();
         self.hello.fence_mac = delta.fence_mac;
@@ -199,24 +186,24 @@ impl Spoke {
         stream.say(&ToHub::Ack { generation, root: delta.root }).await;
         if !self.is_silent {
             for (bundle, entry) in &delta.set {
-                let report = went_well(bundle, entry, generation);
+                let report = healthy_report(bundle, entry, generation);
                 stream.say(&ToHub::Report(report.clone())).await;
                 self.reports.insert(bundle.clone(), report);
             }
         }
-        let digests = self.entries.iter().map(|(name, one)| (name.clone(), one.digest())).collect();
+        let digests = self.entries.iter().map(|(name, entry)| (name.clone(), entry.digest())).collect();
         self.hello.root = assign::root(&digests);
         self.hello.level = level(self.reports.values());
     }
 
-    /// Whether it holds an object whose text has these words.
+    /// Whether any received body contains this text.
     #[must_use]
-    pub fn holds(&self, words: &str) -> bool {
-        self.bodies.values().any(|body| String::from_utf8_lossy(body).contains(words))
+    pub fn holds(&self, text: &str) -> bool {
+        self.bodies.values().any(|body| String::from_utf8_lossy(body).contains(text))
     }
 }
 
-fn went_well(bundle: &str, entry: &Entry, generation: u64) -> Report {
+fn healthy_report(bundle: &str, entry: &Entry, generation: u64) -> Report {
     let (variant, variables, objects) = match entry {
         Entry::Run(run) => (Some(run.variant), run.variables.digest(), 1),
         Entry::Remove(_) => (None, Digest::of(b""), 0),
@@ -239,80 +226,69 @@ fn went_well(bundle: &str, entry: &Entry, generation: u64) -> Report {
 }
 
 impl Stream {
-    /// Says one thing. A hub that has ended the stream hears it not.
-    pub async fn say(&self, word: &ToHub) {
-        for message in to_hub::encode(word).unwrap_or_default() {
+    /// Sends a message. It is dropped if the hub has closed the stream.
+    pub async fn say(&self, payload: &ToHub) {
+        for message in to_hub::encode(payload).unwrap_or_default() {
             self.say_bytes(message.encode_to_vec()).await;
         }
     }
 
     /// Sends bytes as one message.
     pub async fn say_bytes(&self, bytes: impl Into<Bytes>) {
-        // Whether the stream still stands is seen by reading.
+        // A closed stream is detected on the next read.
         let _ = self.out.send(bytes.into()).await;
     }
 
-    /// The next word of the hub; `None`: it ended the stream.
-    ///
-    /// # Errors
-    /// The stream broke, or nothing comes in time.
+    /// The next message from the hub, or `None` if the hub closed the stream.
     pub async fn next(&mut self) -> Result<Option<ToSpoke>> {
         loop {
-            let message = timeout(PATIENCE, self.messages.message()).await.context("the hub says nothing")??;
+            let message = timeout(PATIENCE, self.messages.message())
+                .await
+                .context("timed out waiting for a message from the hub")??;
             let Some(message) = message else { return Ok(None) };
             self.count += 1;
             self.largest_bytes = self.largest_bytes.max(message.encoded_len());
             match self.reader.accept(message)? {
-                Some(FromHub::Word(word)) => return Ok(Some(word)),
+                Some(FromHub::Word(payload)) => return Ok(Some(payload)),
                 Some(FromHub::Move(_)) => bail!("there is no other replica to move to"),
                 None => {}
             }
         }
     }
 
-    /// Waits for the refusal that ends the stream, passing over everything before it.
-    ///
-    /// # Errors
-    /// It ends without one, or does not end in time.
+    /// Skips messages until the refusal that ends the stream.
     pub async fn refusal(&mut self) -> Result<Refusal> {
         loop {
             if let ToSpoke::Refused(reason) = self.next().await?.context("the stream ended without a reason")? {
-                ensure!(self.next().await?.is_none(), "something came after a refusal");
+                ensure!(self.next().await?.is_none(), "received a message after a refusal");
                 return Ok(reason);
             }
         }
     }
 
-    /// Waits for the word that sends the spoke to another replica, passing over everything before it: the addresses.
-    ///
-    /// # Errors
-    /// The stream ends without it, or does not end after it in time.
+    /// Skips messages until a redirect to other replicas, and returns their addresses.
     pub async fn moved(&mut self) -> Result<Vec<String>> {
         loop {
-            let message = timeout(PATIENCE, self.messages.message()).await.context("the hub says nothing")??;
+            let message = timeout(PATIENCE, self.messages.message())
+                .await
+                .context("timed out waiting for a message from the hub")??;
             let message = message.context("the stream ended without a reason")?;
             if let Some(FromHub::Move(addresses)) = self.reader.accept(message)? {
-                ensure!(self.end().await?.is_none(), "the stream broke");
+                ensure!(self.end().await?.is_none(), "the stream ended with an error");
                 return Ok(addresses);
             }
         }
     }
 
-    /// Waits for the status with which the hub breaks the stream.
-    ///
-    /// # Errors
-    /// It ends well, or does not end in time.
+    /// Waits for the hub to end the stream with an error status.
     pub async fn broken(&mut self) -> Result<Status> {
-        self.end().await?.context("the stream ended well")
+        self.end().await?.context("the stream ended without an error")
     }
 
-    /// Waits for the end of the stream, good (`None`) or bad, passing over everything before it.
-    ///
-    /// # Errors
-    /// It does not end in time.
+    /// Skips messages until the stream ends. Returns the error status, if any.
     pub async fn end(&mut self) -> Result<Option<Status>> {
         loop {
-            match timeout(PATIENCE, self.messages.message()).await.context("the stream does not end")? {
+            match timeout(PATIENCE, self.messages.message()).await.context("timed out waiting for the stream to end")? {
                 Ok(Some(_)) => {}
                 Ok(None) => return Ok(None),
                 Err(status) => return Ok(Some(status)),

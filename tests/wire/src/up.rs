@@ -1,4 +1,4 @@
-//! A run of `drover up`, seen from outside: its events, its exit code, and the processes that it started.
+//! Runs `drover up` and observes its events, exit code and child processes.
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt as _;
@@ -11,45 +11,35 @@ use serde_json::Value as Json;
 use tests_tools::fleet::{AT_ONCE, Repo, program};
 use tests_tools::{process, sys};
 
-use crate::{PATIENCE, POLL, procfs};
+use crate::{PATIENCE, POLL_INTERVAL, procfs};
 
-/// A folder for runs of `drover up`, with a repository to read.
+/// A temporary folder and source repository for runs of `drover up`.
 pub struct Place {
-    /// The repository.
     pub repo: Repo,
     runs: u32,
     dir: tempfile::TempDir,
 }
 
 impl Place {
-    /// A repository with these files, committed.
-    ///
-    /// # Errors
-    /// The disk, or git.
+    /// Creates the repository and commits these files.
     pub fn new(files: &[(&str, &str)]) -> Result<Self> {
-        let dir = tempfile::tempdir().context("cannot make a temporary folder")?;
+        let dir = tempfile::tempdir().context("cannot create a temporary folder")?;
         let repo = Repo::new(dir.path().join("source"))?;
         repo.write("rollout.drover.yaml", AT_ONCE)?;
         for (path, text) in files {
             repo.write(path, text)?;
         }
-        repo.commit("the first")?;
+        repo.commit("initial commit")?;
         Ok(Self { repo, runs: 0, dir })
     }
 
-    /// Starts `drover up -o json` on the repository, in a work folder that stays.
-    ///
-    /// # Errors
-    /// It cannot be started.
+    /// Starts `drover up -o json` on the repository. The work folder persists between runs.
     pub fn up(&mut self, args: &[&str]) -> Result<Up> {
         let source = self.repo.dir().to_owned();
         self.up_from(&source, args)
     }
 
-    /// Does so with another source.
-    ///
-    /// # Errors
-    /// It cannot be started.
+    /// Like [`Self::up`], with a different source.
     pub fn up_from(&mut self, source: &Path, args: &[&str]) -> Result<Up> {
         self.runs += 1;
         let file = |kind: &str| self.dir.path().join(format!("up-{}.{kind}", self.runs));
@@ -63,16 +53,12 @@ impl Place {
         Ok(Up { child: process::spawn(command)?, stdout, stderr })
     }
 
-    /// The work folder.
     #[must_use]
     pub fn work(&self) -> PathBuf {
         self.dir.path().join("work")
     }
 
     /// Runs `drover` against the hub of the work folder.
-    ///
-    /// # Errors
-    /// It ends with another code than 0, or prints no JSON.
     pub fn drover(&self, args: &[&str]) -> Result<Json> {
         let mut command = Command::new(program("drover")?);
         command.args(args).env("DROVER_CONTEXT", self.work().join("context.json"));
@@ -88,104 +74,81 @@ pub struct Up {
 }
 
 impl Up {
-    /// Its events so far. Every whole line of its output must be one.
-    ///
-    /// # Errors
-    /// A line is none.
+    /// The events printed so far. Every complete line of stdout must be an event.
     pub fn events(&self) -> Result<Vec<Json>> {
         let text = fs::read_to_string(&self.stdout)?;
-        let whole = text.rsplit_once('\n').map_or("", |(whole, _)| whole);
-        let event = |line: &str| serde_json::from_str(line).with_context(|| format!("no event: {line}"));
-        whole.lines().map(event).collect()
+        let complete = text.rsplit_once('\n').map_or("", |(complete, _)| complete);
+        let event = |line: &str| serde_json::from_str(line).with_context(|| format!("invalid event: {line}"));
+        complete.lines().map(event).collect()
     }
 
-    /// What it told people.
     #[must_use]
     pub fn told(&self) -> String {
         fs::read_to_string(&self.stderr).unwrap_or_default()
     }
 
-    /// Waits for the first event that is as wanted.
-    ///
-    /// # Errors
-    /// None comes in time, or the run ends.
-    pub fn wait(&mut self, what: &str, wanted: impl Fn(&Json) -> bool) -> Result<Json> {
+    /// Waits for the first matching event.
+    pub fn wait(&mut self, description: &str, predicate: impl Fn(&Json) -> bool) -> Result<Json> {
         let deadline = Instant::now() + PATIENCE;
         loop {
-            // The look at the process comes first: its last events are read after its end.
+            // Check for exit first, so that the last events are still read afterwards.
             let ended = self.child.try_wait()?;
-            if let Some(event) = self.events()?.into_iter().find(|event| wanted(event)) {
+            if let Some(event) = self.events()?.into_iter().find(|event| predicate(event)) {
                 return Ok(event);
             }
             if ended.is_some() || Instant::now() > deadline {
-                bail!("waited in vain for {what} ({ended:?}): {:?}\n{}", self.events()?, self.told());
+                bail!("timed out waiting for {description} ({ended:?}): {:?}\n{}", self.events()?, self.told());
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Everything that it started, with itself.
-    ///
-    /// # Errors
-    /// `/proc` cannot be read.
+    /// The process and all its descendants.
     pub fn processes(&self) -> Result<Vec<procfs::Process>> {
-        let own = procfs::Process::of(self.child.id()).context("drover up does not run")?;
+        let own = procfs::Process::of(self.child.id()).context("drover up is not running")?;
         Ok(procfs::descendants(self.child.id())?.into_iter().chain([own]).collect())
     }
 
-    /// Ctrl-C.
-    ///
-    /// # Errors
-    /// It does not run.
+    /// Sends SIGINT, like Ctrl-C.
     pub fn interrupt(&self) -> Result<()> {
         sys::send_signal(self.child.id(), libc::SIGINT).context("interrupt drover up")
     }
 
-    /// kill -9.
-    ///
-    /// # Errors
-    /// It does not run.
+    /// Sends SIGKILL.
     pub fn kill(&mut self) -> Result<()> {
         self.child.kill()?;
         self.child.wait()?;
         Ok(())
     }
 
-    /// Waits for its end.
-    ///
-    /// # Errors
-    /// It does not end in time.
     pub fn wait_end(&mut self) -> Result<ExitStatus> {
         let deadline = Instant::now() + PATIENCE;
         loop {
             if let Some(status) = self.child.try_wait()? {
                 return Ok(status);
             }
-            ensure!(Instant::now() < deadline, "drover up does not end: {:?}\n{}", self.events()?, self.told());
-            std::thread::sleep(POLL);
+            ensure!(Instant::now() < deadline, "drover up did not exit: {:?}\n{}", self.events()?, self.told());
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
 
 impl Drop for Up {
     fn drop(&mut self) {
-        // It may have ended, which is what is wanted.
+        // It may have exited already.
         let _ = self.kill();
     }
 }
 
-/// Waits until none of these runs any more.
-///
-/// # Errors
-/// Some still do at the deadline.
+/// Waits until all of these processes have exited.
 pub fn wait_gone(processes: &[procfs::Process]) -> Result<()> {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let left: Vec<u32> = processes.iter().filter(|one| one.runs()).map(|one| one.pid).collect();
-        if left.is_empty() {
+        let running: Vec<u32> = processes.iter().filter(|item| item.runs()).map(|item| item.pid).collect();
+        if running.is_empty() {
             return Ok(());
         }
-        ensure!(Instant::now() < deadline, "processes {left:?} are left over");
-        std::thread::sleep(POLL);
+        ensure!(Instant::now() < deadline, "processes {running:?} are still running");
+        std::thread::sleep(POLL_INTERVAL);
     }
 }

@@ -1,4 +1,4 @@
-//! How many clusters are under way at a time, how many may fail, and what takes the place of a rollout that failed.
+//! Tests rollout concurrency limits, failure budgets and the replacement of a failed rollout.
 
 use anyhow::{Result, ensure};
 use serde_json::Value as Json;
@@ -37,10 +37,11 @@ fn history(hub: &Hub) -> Result<Json> {
     Ok(serde_json::from_str(&hub.fleet.drover(&["history", "web", "-o", "json"])?)?)
 }
 
-/// One at a time gets what no cluster takes: the first that fails is within the budget, the second is not, and the others
-/// keep what they have. An edit of a variable that all have is the fix, and goes round in the place of what failed.
+/// An invalid object rolls out to one cluster at a time. The first failure is within the budget; the second stops the
+/// rollout, so the other clusters are unchanged. Fixing a shared variable starts a rollout that replaces the failed
+/// one.
 #[test]
-fn one_at_a_time_fails_within_a_budget_and_an_edited_variable_takes_over() -> Result<()> {
+fn rollout_stops_over_failure_budget_and_variable_fix_replaces_it() -> Result<()> {
     let mut hub = Hub::start_with(&[
         ("drover.yaml", &*declarations(r#"'"many"'"#)),
         ("web/web.yaml", &config_map("web", "one")),
@@ -54,17 +55,22 @@ fn one_at_a_time_fails_within_a_budget_and_an_edited_variable_takes_over() -> Re
     let second = hub.fleet.repo.commit("a server")?;
     let failed = wait(&hub, "web", "failed", 0)?;
     ensure!(failed["commit"] == second.as_str() && failed["waves"][0]["failed"] == 2, "{failed:#}");
-    let shown = history(&hub)?;
-    let present = &shown["rollouts"][0];
-    ensure!(present["moved"] == 2 && present["ended"].is_null(), "{shown:#}");
-    let words = |one: &Json| one["message"].as_str().is_some_and(|words| words.contains("Deployment.apps web/server"));
-    ensure!(present["failed"].as_array().is_some_and(|all| all.len() == 2 && all.iter().all(words)), "{shown:#}");
+    let rollouts = history(&hub)?;
+    let current = &rollouts["rollouts"][0];
+    ensure!(current["moved"] == 2 && current["ended"].is_null(), "{rollouts:#}");
+    let names_deployment = |item: &Json| {
+        item["message"].as_str().is_some_and(|names_deployment| names_deployment.contains("Deployment.apps web/server"))
+    };
+    ensure!(
+        current["failed"].as_array().is_some_and(|items| items.len() == 2 && items.iter().all(names_deployment)),
+        "{rollouts:#}"
+    );
 
     hub.fleet.repo.write("drover.yaml", &declarations("1"))?;
     let third = hub.fleet.repo.commit("a number")?;
     let done = wait(&hub, "web", "done", 4)?;
     ensure!(done["commit"] == third.as_str(), "{done:#}");
-    let shown = history(&hub)?;
-    ensure!(shown["rollouts"][0]["moved"] == 4 && shown["rollouts"][1]["state"] == "failed", "{shown:#}");
+    let rollouts = history(&hub)?;
+    ensure!(rollouts["rollouts"][0]["moved"] == 4 && rollouts["rollouts"][1]["state"] == "failed", "{rollouts:#}");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Certificates: who may call what, until when, and what a revocation ends.
+//! Tests authorization by client certificate, and certificate expiry, renewal and revocation.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -20,28 +20,28 @@ fn revoke(cluster: &str) -> Command {
     Command::RevokeCluster(RevokeCluster { cluster: cluster.into() })
 }
 
-/// What the control API says to these credentials.
+/// The control API's error code for these credentials, if any.
 async fn status(hub: &Hub, credentials: Option<&Credentials>) -> Option<Code> {
-    let answer = hub.control(credentials).unwrap().status(StatusRequest::default()).await;
-    answer.err().map(|status| status.code())
+    let response = hub.control(credentials).unwrap().status(StatusRequest::default()).await;
+    response.err().map(|status| status.code())
 }
 
-/// What the sync service says to these credentials.
+/// The sync service's error code for these credentials, if any.
 async fn connect(hub: &Hub, credentials: Option<&Credentials>) -> Option<Code> {
     let nothing = tokio_stream::pending();
-    let answer = tests_wire::raw::connect(hub.channel(credentials).unwrap(), nothing).await;
-    answer.err().map(|status| status.code())
+    let response = tests_wire::raw::connect(hub.channel(credentials).unwrap(), nothing).await;
+    response.err().map(|status| status.code())
 }
 
-/// Whether TLS itself refused: the call never reached a service.
+/// Whether the TLS handshake failed, so that the call never reached a service.
 async fn is_refused_by_tls(hub: &Hub, credentials: &Credentials) -> bool {
-    let service_said = [Code::Unauthenticated, Code::PermissionDenied];
-    let answers = [status(hub, Some(credentials)).await, connect(hub, Some(credentials)).await];
-    answers.iter().all(|code| code.is_some_and(|code| !service_said.contains(&code)))
+    let service_codes = [Code::Unauthenticated, Code::PermissionDenied];
+    let responses = [status(hub, Some(credentials)).await, connect(hub, Some(credentials)).await];
+    responses.iter().all(|code| code.is_some_and(|code| !service_codes.contains(&code)))
 }
 
 #[tokio::test]
-async fn without_a_certificate_nothing_opens_but_joining() -> Result<()> {
+async fn only_joining_works_without_a_certificate() -> Result<()> {
     let hub = Hub::start()?;
     assert_eq!(status(&hub, None).await, Some(Code::Unauthenticated));
     assert_eq!(connect(&hub, None).await, Some(Code::Unauthenticated));
@@ -49,31 +49,31 @@ async fn without_a_certificate_nothing_opens_but_joining() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_ca_is_refused_by_tls() -> Result<()> {
+async fn tls_rejects_certificate_from_another_ca() -> Result<()> {
     let hub = Hub::start()?;
     let (other, _) = Authority::create(&hub.context.hub_id, SystemTime::now())?;
     for name in [Name::Cluster("a".into()), Name::Operator { role: Role::Admin, name: "ann".into() }] {
-        let stranger = issue(&other, &name, SystemTime::now())?;
-        assert!(is_refused_by_tls(&hub, &stranger).await, "{name:?}");
+        let foreign = issue(&other, &name, SystemTime::now())?;
+        assert!(is_refused_by_tls(&hub, &foreign).await, "{name:?}");
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_hub_id_is_nobodys() -> Result<()> {
+async fn rejects_certificate_with_another_hub_id() -> Result<()> {
     let hub = Hub::start()?;
-    // Signed by the very same CA, so that the name alone tells them apart.
+    // The same CA signs these, so only the hub id in the name differs.
     let other = hub.authority_of("ffffffffffffffffffffffffffffffff")?;
     for name in [Name::Cluster("a".into()), Name::Operator { role: Role::Admin, name: "ann".into() }] {
-        let stranger = issue(&other, &name, SystemTime::now())?;
-        assert_eq!(status(&hub, Some(&stranger)).await, Some(Code::Unauthenticated));
-        assert_eq!(connect(&hub, Some(&stranger)).await, Some(Code::Unauthenticated));
+        let foreign = issue(&other, &name, SystemTime::now())?;
+        assert_eq!(status(&hub, Some(&foreign)).await, Some(Code::Unauthenticated));
+        assert_eq!(connect(&hub, Some(&foreign)).await, Some(Code::Unauthenticated));
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn operators_do_not_sync_and_clusters_do_not_command() -> Result<()> {
+async fn operators_cannot_sync_and_clusters_cannot_use_the_control_api() -> Result<()> {
     let hub = Hub::start()?;
     let spoke = Spoke::join(&hub, "a").await?;
     assert_eq!(connect(&hub, Some(&hub.admin())).await, Some(Code::PermissionDenied));
@@ -84,7 +84,7 @@ async fn operators_do_not_sync_and_clusters_do_not_command() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_viewer_reads_and_does_not_execute() -> Result<()> {
+async fn viewer_can_read_but_not_execute() -> Result<()> {
     let hub = Hub::start()?;
     let file = hub.fleet.dir().join("viewer.json");
     let mut operator = std::process::Command::new(program("drover-hub")?);
@@ -100,8 +100,8 @@ async fn a_viewer_reads_and_does_not_execute() -> Result<()> {
         ExecuteRequest { request_id: "eve-1".into(), command: Some(revoke("a")), ..ExecuteRequest::default() };
     let refused = hub.control(Some(&viewer))?.execute(request).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
-    hub.status_until(|status| status.clusters.iter().any(|one| one.cluster == "a")).await?;
-    // The program says so with an exit code of its own.
+    hub.status_until(|status| status.clusters.iter().any(|item| item.cluster == "a")).await?;
+    // The CLI has a dedicated exit code for this.
     let mut command = std::process::Command::new(program("drover")?);
     command.args(["cluster", "revoke", "a"]).env("DROVER_CONTEXT", &file);
     let output = tests_tools::process::output(command)?;
@@ -111,7 +111,7 @@ async fn a_viewer_reads_and_does_not_execute() -> Result<()> {
 }
 
 #[tokio::test]
-async fn an_expired_certificate_opens_nothing_and_renews_alone() -> Result<()> {
+async fn expired_certificate_can_only_be_renewed() -> Result<()> {
     let hub = Hub::start()?;
     let mut spoke = Spoke::join(&hub, "a").await?;
     let name = Name::Cluster("a".into());
@@ -119,11 +119,11 @@ async fn an_expired_certificate_opens_nothing_and_renews_alone() -> Result<()> {
     spoke.certificate = hub.sign(&spoke.key, &name, ago(limits::CERTIFICATE_SECS + 60))?;
     assert!(is_refused_by_tls(&hub, &spoke.credentials()).await);
     let admin = Name::Operator { role: Role::Admin, name: "ann".into() };
-    let ended = issue(&hub.identity.authority, &admin, ago(limits::OPERATOR_CERTIFICATE_SECS + 60))?;
-    assert!(is_refused_by_tls(&hub, &ended).await);
+    let expired = issue(&hub.identity.authority, &admin, ago(limits::OPERATOR_CERTIFICATE_SECS + 60))?;
+    assert!(is_refused_by_tls(&hub, &expired).await);
 
-    // The enrolled key, and no other, trades it for a new one; but not for ever.
-    let code = |answer: Result<_, Status>| answer.err().map(|status: Status| status.code());
+    // Only the enrolled key can renew it, and only within the grace period.
+    let code = |response: Result<_, Status>| response.err().map(|status: Status| status.code());
     let renewed = hub.renew(&spoke.certificate, &spoke.key).await?;
     let other = KeyPair::generate()?;
     assert_eq!(code(hub.renew(&spoke.certificate, &other).await.map(drop)), Some(Code::PermissionDenied));
@@ -139,35 +139,35 @@ async fn an_expired_certificate_opens_nothing_and_renews_alone() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_stream_ends_with_the_certificate_that_it_stands_on() -> Result<()> {
+async fn stream_ends_when_its_certificate_expires() -> Result<()> {
     let hub = Hub::start()?;
     let (mut spoke, _) = Spoke::attached(&hub, "a").await?;
     spoke.certificate = hub.sign(&spoke.key, &Name::Cluster("a".into()), ago(limits::CERTIFICATE_SECS - 10))?;
     assert_eq!(spoke.connect(&hub).await?.refusal().await?, Refusal::Retry);
-    // Its last second is not over at the same moment for everybody who looks.
-    let (hub, ended) = (&hub, spoke.credentials());
-    until("the ended certificate is refused by TLS", async || Ok(is_refused_by_tls(hub, &ended).await)).await
+    // The stream and the TLS layer may see the expiry at slightly different times.
+    let (hub, expired) = (&hub, spoke.credentials());
+    until("TLS rejects the expired certificate", async || Ok(is_refused_by_tls(hub, &expired).await)).await
 }
 
 #[tokio::test]
-async fn a_revoked_cluster_is_cut_off_within_a_second_and_stays_so() -> Result<()> {
+async fn revoked_cluster_is_disconnected_within_a_second_and_permanently() -> Result<()> {
     let mut hub = Hub::start()?;
     let mut spoke = Spoke::join(&hub, "a").await?;
     let mut other = Spoke::join(&hub, "b").await?;
-    let (mut stream, mut others) = (spoke.connect(&hub).await?, other.connect(&hub).await?);
+    let (mut stream, mut other_stream) = (spoke.connect(&hub).await?, other.connect(&hub).await?);
     spoke.follow(&mut stream, |spoke| !spoke.entries.is_empty()).await?;
-    other.follow(&mut others, |spoke| !spoke.entries.is_empty()).await?;
+    other.follow(&mut other_stream, |spoke| !spoke.entries.is_empty()).await?;
 
-    let begun = Instant::now();
+    let started = Instant::now();
     hub.execute(revoke("a")).await?;
     assert_eq!(stream.refusal().await?, Refusal::Revoked);
-    assert!(begun.elapsed() < Duration::from_secs(1), "{:?}", begun.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(1), "{:?}", started.elapsed());
     assert_eq!(spoke.connect(&hub).await?.refusal().await?, Refusal::Revoked);
     let refused = hub.renew(&spoke.certificate, &spoke.key).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
     let generation = other.hello.fence.generation;
     hub.commit("web/web.yaml", &tests_wire::hub::config_map("web", "two"))?;
-    other.follow(&mut others, |spoke| spoke.hello.fence.generation > generation).await?;
+    other.follow(&mut other_stream, |spoke| spoke.hello.fence.generation > generation).await?;
 
     hub.restart()?;
     assert_eq!(spoke.connect(&hub).await?.refusal().await?, Refusal::Revoked);
@@ -176,7 +176,7 @@ async fn a_revoked_cluster_is_cut_off_within_a_second_and_stays_so() -> Result<(
 }
 
 #[tokio::test]
-async fn a_certificate_is_renewed_in_the_stream_for_the_enrolled_key_alone() -> Result<()> {
+async fn in_stream_renewal_requires_the_enrolled_key() -> Result<()> {
     let hub = Hub::start()?;
     let (mut spoke, mut stream) = Spoke::attached(&hub, "a").await?;
     stream.say(&ToHub::Renew(csr(&spoke.key)?)).await;
@@ -200,12 +200,12 @@ async fn a_certificate_is_renewed_in_the_stream_for_the_enrolled_key_alone() -> 
 }
 
 #[tokio::test]
-async fn a_real_spoke_renews_an_old_certificate_and_attaches_with_the_new_one() -> Result<()> {
+async fn spoke_process_renews_old_certificate_and_reconnects() -> Result<()> {
     let mut hub = Hub::start()?;
     hub.fleet.join("a", Where::Memory)?;
     hub.fleet.wait_settled(&hub.head()?)?;
     hub.fleet.kill_spoke("a");
-    // As if it had joined long ago: past two thirds of the life, and not at its end.
+    // Backdate the certificate: past two thirds of its lifetime, but not expired.
     let folder = hub.fleet.spoke_dir("a");
     let key = KeyPair::from_pem(&std::fs::read_to_string(folder.join("key.pem"))?)?;
     let file = folder.join("enrolment.json");
@@ -215,7 +215,7 @@ async fn a_real_spoke_renews_an_old_certificate_and_attaches_with_the_new_one() 
     std::fs::write(&file, serde_json::to_vec(&enrolment)?)?;
 
     hub.fleet.start_spoke("a")?;
-    until("the spoke stands on a new certificate", async || {
+    until("the spoke uses a new certificate", async || {
         let enrolment: Json = serde_json::from_slice(&std::fs::read(&file)?)?;
         Ok(enrolment["certificates"] != old.as_str() && enrolment["next"].is_null())
     })

@@ -1,5 +1,5 @@
-//! A fleet of some size, with real clusters among it: a change crosses it wave by wave whatever becomes of the leader, and one
-//! that silences its first cluster goes no further.
+//! Tests rollouts across 300 in-memory and three real clusters: waves survive leader failures, and a release that
+//! disconnects its canaries goes no further.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,15 @@ use tests_wire::crowd::Crowd;
 use tests_wire::hub::config_map;
 use tests_wire::replicas::Replicas;
 
-/// Waves, the real cluster in each, and how many others.
+/// Wave name, its real cluster, and its number of in-memory clusters.
 const WAVES: [(&str, &str, usize); 3] =
     [("canary", "dc-one", CANARIES), ("half", "dc-two", 140), ("rest", "dc-three", 140)];
 
-/// More than one in twenty of all: were they silent for no reason of their own, it might be the hub's fault.
+/// More than 5% of the fleet, so that the hub would suspect itself if the release did not explain their silence.
 const CANARIES: usize = 20;
 
-/// Nobody gives it an address in any of these clusters: what brings it is not well there before their spokes are gone.
+/// No cluster here assigns load balancer addresses, so this release cannot become healthy before its spokes are
+/// stopped.
 const SERVER: &str = "apiVersion: v1
 kind: Service
 metadata: {name: server}
@@ -54,31 +55,31 @@ metadata: {{name: {cluster}, labels: {{wave: {wave}}}}}
     text
 }
 
-/// Sites that go dark together: more than one in twenty, so that it may be the hub's fault.
-const DARK: usize = 20;
+/// Clusters that go offline together. More than 5% of the fleet, so that the hub suspects itself.
+const OFFLINE_COUNT: usize = 20;
 
-/// A hub of three, the real clusters, and the others.
-struct Run {
+/// Three hub replicas, the real clusters and the in-memory clusters.
+struct LargeFleet {
     hub: Replicas,
-    crowd: Crowd,
+    pool: Crowd,
     _clusters: Vec<Cluster>,
 }
 
-impl Run {
+impl LargeFleet {
     fn start() -> Result<Self> {
         let clusters = Cluster::start_all(WAVES.iter().map(|(_, name, _)| Options::bare(name)).collect())?;
         let files = [("drover.yaml", &*declarations()), ("web/web.yaml", &config_map("web", "one"))];
         let mut hub = Replicas::start(3, &files)?;
-        let crowd = Crowd::new(&hub.fleet.dir().join("crowd"))?;
+        let pool = Crowd::new(&hub.fleet.dir().join("crowd"))?;
         for ((wave, name, count), cluster) in WAVES.into_iter().zip(&clusters) {
             hub.fleet.join(name, Where::Kube(cluster.kubeconfig()))?;
             if count > 0 {
                 let (names, label, uses) = (format!("{wave}-*"), format!("wave={wave}"), count.to_string());
                 let token = ["cluster", "join-token", "--names", &names, "--label", &label, "--uses", &uses];
-                crowd.join(wave, count, hub.fleet.drover(&token)?.trim())?;
+                pool.join(wave, count, hub.fleet.drover(&token)?.trim())?;
             }
         }
-        Ok(Self { hub, crowd, _clusters: clusters })
+        Ok(Self { hub, pool: pool, _clusters: clusters })
     }
 
     fn commit(&self, value: &str) -> Result<String> {
@@ -86,20 +87,20 @@ impl Run {
         self.hub.fleet.repo.commit(value)
     }
 
-    /// `drover rollout describe web -o json`; while nobody leads there is no answer.
+    /// `drover rollout describe web -o json`, or `None` while there is no leader.
     fn rollout(&self) -> Option<Json> {
         let text = self.hub.fleet.drover(&["rollout", "describe", "web", "-o", "json"]).ok()?;
         serde_json::from_str(&text).ok()
     }
 
-    /// Waits until the rollout of a commit is as `is_so` says; its waves are in order whenever it is looked at.
-    fn wait(&self, commit: &str, what: &str, is_so: impl Fn(&Json) -> bool) -> Result<Json> {
+    /// Waits until the rollout of a commit matches, checking the wave order on every poll.
+    fn wait(&self, commit: &str, description: &str, predicate: impl Fn(&Json) -> bool) -> Result<Json> {
         let mut last = Json::Null;
-        let waited = wait_for(what, || {
-            let Some(rollout) = self.rollout().filter(|one| one["commit"] == commit) else { return Ok(false) };
+        let waited = wait_for(description, || {
+            let Some(rollout) = self.rollout().filter(|item| item["commit"] == commit) else { return Ok(false) };
             last = rollout;
-            in_order(&last)?;
-            Ok(is_so(&last))
+            check_wave_order(&last)?;
+            Ok(predicate(&last))
         });
         waited.with_context(|| format!("{last:#}"))?;
         Ok(last)
@@ -110,95 +111,106 @@ fn waves(rollout: &Json) -> &[Json] {
     rollout["waves"].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Nobody has what is new in a wave before the one before that is done. Where a replica has just died, some clusters are not
-/// heard, so that they do not show as well.
-fn in_order(rollout: &Json) -> Result<()> {
-    let given = |wave: &Json| wave["well"].as_u64().unwrap_or(0) + wave["under_way"].as_u64().unwrap_or(0);
+/// Checks that no wave starts before the previous one is done. Uses wave states rather than healthy counts, because
+/// some clusters are disconnected just after a replica is killed.
+fn check_wave_order(rollout: &Json) -> Result<()> {
+    let assigned = |wave: &Json| wave["well"].as_u64().unwrap_or(0) + wave["under_way"].as_u64().unwrap_or(0);
     let mut are_done = true;
     for wave in waves(rollout) {
-        ensure!(are_done || given(wave) == 0, "a wave began before the one before was done: {rollout:#}");
+        ensure!(are_done || assigned(wave) == 0, "a wave started before the previous one was done: {rollout:#}");
         are_done &= wave["state"] == "done";
     }
     Ok(())
 }
 
-/// How many clusters there are.
 fn total() -> usize {
     WAVES.iter().map(|(_, _, count)| count + 1).sum()
 }
 
-fn is_done(rollout: &Json, well: usize) -> bool {
-    rollout["state"] == "done" && rollout["well"] == well
+fn is_done(rollout: &Json, healthy: usize) -> bool {
+    rollout["state"] == "done" && rollout["well"] == healthy
 }
 
 #[test]
-fn a_change_crosses_three_hundred_clusters_and_one_that_silences_its_canary_does_not() -> Result<()> {
-    let mut run = Run::start()?;
+fn rolls_out_to_300_clusters_and_stops_when_canaries_disconnect() -> Result<()> {
+    let mut run = LargeFleet::start()?;
     let first = run.hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned();
-    wait_for("the first content to be everywhere", || Ok(run.rollout().is_some_and(|one| is_done(&one, total()))))?;
-    ensure!(run.rollout().is_some_and(|one| one["commit"] == first.as_str()), "it is another commit's");
-    run.leaders_die_in_each_wave()?;
-    let dark: Vec<String> = (0..DARK).map(|number| format!("rest-{number:03}")).collect();
-    let third = run.goes_on_without(&dark)?;
-    run.stops_at_its_canary()?;
-    // What is tried is not for those that come back, and what went round without them is.
-    run.crowd.come_back(&dark)?;
-    let has = |status: &Json, site: &String| {
-        tests_tools::fleet::bundle(status, site, "main/web").is_some_and(|one| one["commit"] == third.as_str())
+    wait_for("the first release to reach all clusters", || {
+        Ok(run.rollout().is_some_and(|item| is_done(&item, total())))
+    })?;
+    ensure!(
+        run.rollout().is_some_and(|item| item["commit"] == first.as_str()),
+        "the rollout is for a different commit"
+    );
+    run.kill_leader_in_each_wave()?;
+    let offline: Vec<String> = (0..OFFLINE_COUNT).map(|number| format!("rest-{number:03}")).collect();
+    let third = run.roll_out_while_offline(&offline)?;
+    run.check_stops_at_canary()?;
+    // Returning clusters get the release that completed without them, not the unproven one.
+    run.pool.come_back(&offline)?;
+    let has = |status: &Json, cluster: &String| {
+        tests_tools::fleet::bundle(status, cluster, "main/web").is_some_and(|item| item["commit"] == third.as_str())
     };
-    run.hub.fleet.wait("the dark sites to get what they missed", |status| dark.iter().all(|site| has(status, site)))?;
+    run.hub
+        .fleet
+        .wait("the offline clusters to catch up", |status| offline.iter().all(|cluster| has(status, cluster)))?;
     Ok(())
 }
 
-impl Run {
-    fn leaders_die_in_each_wave(&mut self) -> Result<()> {
+impl LargeFleet {
+    fn kill_leader_in_each_wave(&mut self) -> Result<()> {
         let second = self.commit("two")?;
         for (at, (name, ..)) in WAVES.iter().enumerate() {
-            // All soak for longer than it takes until all replicas are there again, so that each is met under way.
-            let is_under_way =
-                |one: &Json| waves(one).get(at).is_some_and(|wave| !wave["began"].is_null() && wave["state"] != "done");
-            self.wait(&second, &format!("{name} to be under way"), is_under_way)?;
+            // Each soak outlasts a replica restart, so every wave is observed while it runs.
+            let is_running = |item: &Json| {
+                waves(item).get(at).is_some_and(|wave| !wave["began"].is_null() && wave["state"] != "done")
+            };
+            self.wait(&second, &format!("{name} to start"), is_running)?;
             let leader = self.hub.leader()?;
             self.hub.kill(leader);
             self.hub.begin(leader)?;
-            self.hub.wait_for("all are there again", |all| all.iter().all(|one| one["answers"] == true))?;
+            self.hub.wait_for("all replicas respond again", |replicas| {
+                replicas.iter().all(|item| item["answers"] == true)
+            })?;
         }
-        let done = self.wait(&second, "it to be everywhere", |one| is_done(one, total()))?;
+        let done = self.wait(&second, "the release to reach all clusters", |item| is_done(item, total()))?;
         ensure!(waves(&done).iter().all(|wave| wave["failed"] == 0), "{done:#}");
         self.hub.nothing_is_lost(&[], &WAVES.map(|(_, name, _)| name), &[])
     }
 
-    /// Many sites go dark at once: nothing begins until somebody who knows better says so, and then it goes round without
-    /// them.
-    fn goes_on_without(&self, dark: &[String]) -> Result<String> {
-        self.crowd.go_dark(dark)?;
+    /// Many clusters go offline at once. No wave starts until an operator resumes the rollout, which then completes
+    /// without them.
+    fn roll_out_while_offline(&self, offline: &[String]) -> Result<String> {
+        self.pool.go_dark(offline)?;
         let third = self.commit("three")?;
-        let waits = self.wait(&third, "the hub to doubt itself", |one| one["impaired"] == true)?;
-        ensure!(waves(&waits).iter().all(|wave| wave["began"].is_null()), "{waits:#}");
+        let held = self.wait(&third, "the hub to report itself impaired", |item| item["impaired"] == true)?;
+        ensure!(waves(&held).iter().all(|wave| wave["began"].is_null()), "{held:#}");
         self.hub.fleet.drover(&["rollout", "resume", "web", "--reason", "their power is cut"])?;
-        // They count as dark once they were silent for a minute.
-        let is_over = |one: &Json| is_done(one, total() - dark.len());
-        self.wait(&third, "it to go round", is_over).or_else(|_| self.wait(&third, "it to go round", is_over))?;
+        // They count as offline after a minute of silence.
+        let is_over = |item: &Json| is_done(item, total() - offline.len());
+        self.wait(&third, "the rollout to finish", is_over)
+            .or_else(|_| self.wait(&third, "the rollout to finish", is_over))?;
         Ok(third)
     }
 
-    /// Whatever it brings, those that get it first are not heard from then on, all at once: that speaks against it, and not
-    /// against the hub.
-    fn stops_at_its_canary(&mut self) -> Result<()> {
+    /// All canaries disconnect right after receiving a release. The release is blamed, not the hub.
+    fn check_stops_at_canary(&mut self) -> Result<()> {
         self.hub.fleet.repo.write("web/server.yaml", SERVER)?;
         let (real, fourth) = (WAVES[0].1, self.commit("four")?);
         let canaries: Vec<String> = (0..CANARIES).map(|number| format!("canary-{number:03}")).collect();
-        let has_it = |status: &Json, site: &str| {
-            tests_tools::fleet::bundle(status, site, "main/web").is_some_and(|one| one["commit"] == fourth.as_str())
+        let has_release = |status: &Json, cluster: &str| {
+            tests_tools::fleet::bundle(status, cluster, "main/web")
+                .is_some_and(|item| item["commit"] == fourth.as_str())
         };
-        let all_have = |status: &Json| has_it(status, real) && canaries.iter().all(|site| has_it(status, site));
-        self.hub.fleet.wait("the canaries to get it", all_have)?;
+        let all_have =
+            |status: &Json| has_release(status, real) && canaries.iter().all(|cluster| has_release(status, cluster));
+        self.hub.fleet.wait("the canaries to receive the release", all_have)?;
         self.hub.fleet.kill_spoke(real);
-        self.crowd.go_dark(&canaries)?;
-        // Each has a deadline of its own: the first that passes it stops the rollout, and the others fail after that.
-        let fell = |one: &Json| waves(one).first().is_some_and(|wave| wave["failed"] == CANARIES + 1);
-        let is_over = |one: &Json| one["state"] == "failed" && fell(one) || one["impaired"] == true;
-        let stopped = self.wait(&fourth, "it to stop", is_over)?;
+        self.pool.go_dark(&canaries)?;
+        // Each cluster has its own deadline. The first to miss it stops the rollout, and the others fail later.
+        let all_failed = |item: &Json| waves(item).first().is_some_and(|wave| wave["failed"] == CANARIES + 1);
+        let is_over = |item: &Json| item["state"] == "failed" && all_failed(item) || item["impaired"] == true;
+        let stopped = self.wait(&fourth, "the rollout to stop", is_over)?;
         let by_title: BTreeMap<_, _> =
             waves(&stopped).iter().map(|wave| (wave["title"].as_str().unwrap_or_default(), wave)).collect();
         ensure!(stopped["impaired"] == false && stopped["failed_wave"] == "canary", "{stopped:#}");

@@ -1,5 +1,4 @@
-//! What a hub makes of odd commits, with the real programs: a rewind waits for an operator, a defect keeps the last
-//! good.
+//! Tests force-pushes, which need approval, and defective commits, which leave the last good release in place.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
@@ -7,12 +6,12 @@ use tests_tools::fleet::Where;
 use tests_wire::hub::{Hub, config_map};
 
 fn source(hub: &Hub) -> Result<Json> {
-    let all: Json = serde_json::from_str(&hub.fleet.drover(&["get", "sources", "-o", "json"])?)?;
-    all["sources"].get(0).cloned().context("no source")
+    let items: Json = serde_json::from_str(&hub.fleet.drover(&["get", "sources", "-o", "json"])?)?;
+    items["sources"].get(0).cloned().context("no source")
 }
 
 #[test]
-fn a_rewind_is_held_until_it_is_approved() -> Result<()> {
+fn force_push_is_held_until_approved() -> Result<()> {
     let mut hub = Hub::start()?;
     hub.fleet.join("a", Where::Memory)?;
     let first = hub.head()?;
@@ -27,7 +26,7 @@ fn a_rewind_is_held_until_it_is_approved() -> Result<()> {
         .wait("the rewind is seen", |_| source(&hub).is_ok_and(|source| source["rewind_commit"] == forced.as_str()))?;
     ensure!(source(&hub)?["commit"] == second.as_str(), "the accepted head stays");
     hub.fleet.wait_settled(&second)?;
-    // It waits across a restart, and no other head than the one that waits is approved.
+    // The hold survives a restart, and only the pending head can be approved.
     hub.restart()?;
     hub.fleet.wait("the rewind still waits", |_| {
         source(&hub).is_ok_and(|source| source["rewind_commit"] == forced.as_str())
@@ -40,7 +39,7 @@ fn a_rewind_is_held_until_it_is_approved() -> Result<()> {
 }
 
 #[test]
-fn a_defect_keeps_the_last_good() -> Result<()> {
+fn defective_commit_keeps_the_last_good_release() -> Result<()> {
     let mut hub = Hub::start()?;
     hub.fleet.join("a", Where::Memory)?;
     let good = hub.head()?;
@@ -49,20 +48,20 @@ fn a_defect_keeps_the_last_good() -> Result<()> {
     let broken = hub.commit("web/web.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web\n")?;
     let status = hub.fleet.wait("the defect is shown", |status| {
         status["sources"][0]["commit"] == broken.as_str()
-            && status["sources"][0]["defects"].as_array().is_some_and(|all| !all.is_empty())
+            && status["sources"][0]["defects"].as_array().is_some_and(|items| !items.is_empty())
     })?;
     let defect = &status["sources"][0]["defects"][0];
     ensure!(defect["file"] == "web/web.yaml" && defect["line"].as_u64().is_some(), "{defect}");
     let bundle = &status["clusters"][0]["bundles"][0];
     ensure!(bundle["variant"] == variant && bundle["sync"] == "Applied", "{bundle}");
-    ensure!(bundle["commit"] == good.as_str(), "it does not pass for the broken commit: {bundle}");
+    ensure!(bundle["commit"] == good.as_str(), "the bundle must report the last good commit: {bundle}");
 
-    // The declarations themselves: the catalog of before stays.
+    // A defect in the declarations keeps the previous catalog.
     let worse = hub.commit("drover.yaml", "apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: [\n")?;
     let status = hub.fleet.wait("the defect of the declarations is shown", |status| {
         status["sources"][0]["defects"]
             .as_array()
-            .is_some_and(|all| all.iter().any(|defect| defect["file"] == "drover.yaml"))
+            .is_some_and(|items| items.iter().any(|defect| defect["file"] == "drover.yaml"))
     })?;
     ensure!(status["clusters"][0]["bundles"][0]["variant"] == variant, "{status:#}");
 
@@ -70,6 +69,6 @@ fn a_defect_keeps_the_last_good() -> Result<()> {
         .repo
         .git(&["revert", "--no-edit", "--quiet", &worse])
         .or_else(|_| hub.fleet.repo.git(&["checkout", "--quiet", &good, "--", "drover.yaml"]))?;
-    let mended = hub.commit("web/web.yaml", &config_map("web", "mended"))?;
-    hub.fleet.wait_settled(&mended).map(drop)
+    let fixed = hub.commit("web/web.yaml", &config_map("web", "fixed"))?;
+    hub.fleet.wait_settled(&fixed).map(drop)
 }

@@ -1,4 +1,4 @@
-//! Peers that connect and then say nothing: they hold a place for a while, and nobody else is kept out for longer.
+//! Tests that peers which never start a TLS handshake time out, and block other clients only until then.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -12,37 +12,37 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Time beyond the handshake's own in which everything must have happened: a slow machine under other tests.
+/// Allowance on top of the handshake timeout for a slow, busy machine.
 const SLACK: Duration = Duration::from_secs(15);
 
 async fn until_closed(mut socket: TcpStream) -> Result<()> {
     let mut bytes = [0; 64];
-    // A reset is an end, too.
+    // A reset also counts as closed.
     while socket.read(&mut bytes).await.unwrap_or(0) > 0 {}
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn silent_peers_are_closed_and_real_ones_are_served_after_them() -> Result<()> {
+async fn closes_silent_peers_and_then_serves_clients() -> Result<()> {
     let hub = Hub::start()?;
     let address: SocketAddr = hub.address()?.parse()?;
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut silent = JoinSet::new();
-    // More than may shake hands at once, so that a newcomer has to wait for their end.
+    // Exceed the concurrent handshake limit, so that a new client has to wait for these to time out.
     for _ in 0..limits::TLS_HANDSHAKES_MAX + 44 {
         silent.spawn(until_closed(TcpStream::connect(address).await?));
     }
     let handshake = Duration::from_secs(limits::TLS_HANDSHAKE_SECS_MAX);
     let mut control = hub.control(Some(&hub.admin()))?;
     let served = timeout(handshake + SLACK, async {
-        // A client gives up its own attempts in between and tries again.
+        // The client's own attempts time out in the meantime, so retry.
         while control.status(StatusRequest::default()).await.is_err() {}
     });
-    served.await.context("a newcomer is kept out by silent peers")?;
-    // Those that were accepted late have the same time of their own.
+    served.await.context("silent peers blocked a new client")?;
+    // Connections that were accepted late get their own full timeout.
     timeout(2 * handshake + SLACK, async { while silent.join_next().await.is_some() {} })
         .await
         .context("silent peers are not closed")?;
-    ensure!(begun.elapsed() >= handshake, "they were given less time than a handshake may take");
+    ensure!(started.elapsed() >= handshake, "silent peers were closed before the handshake timeout");
     Ok(())
 }

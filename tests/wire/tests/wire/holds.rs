@@ -1,4 +1,4 @@
-//! What holds a cluster back in a rollout, what it says of that, and what lets it go.
+//! Tests the holds that delay a cluster in a rollout: how each is reported and released.
 
 use anyhow::{Context as _, Result, ensure};
 use proto_wire::control::execute_request::Command;
@@ -9,78 +9,78 @@ use tests_tools::fleet::{Where, bundle, wait_for};
 use tests_tools::sys;
 use tests_wire::hub::{Hub, config_map};
 
-use super::paces::minutes;
+use super::paces::unix_minutes;
 use super::policies::{rollout, wait};
-use super::steering::{commit, say};
+use super::steering::{commit, operate};
 
-/// A bundle with a policy for the clusters `a`, a canary, and `b`, with the spec of that one.
-fn declarations(policy: &str, of_b: &str) -> String {
+/// Declares a policy, a bundle, the canary cluster `a`, and cluster `b` with the given spec.
+fn declarations(policy: &str, b_spec: &str) -> String {
     let documents = [
         format!("RolloutPolicy\nmetadata: {{name: default}}\nspec: {{{policy}}}"),
         "Bundle\nmetadata: {name: web}\nspec: {path: web, namespace: shop, targets: [{selector: {}}]}".to_owned(),
         "Cluster\nmetadata: {name: a, labels: {tier: canary}}".to_owned(),
-        format!("Cluster\nmetadata: {{name: b}}\nspec: {{{of_b}}}"),
+        format!("Cluster\nmetadata: {{name: b}}\nspec: {{{b_spec}}}"),
     ];
-    documents.map(|one| format!("---\napiVersion: drover.dev/v1alpha1\nkind: {one}\n")).concat()
+    documents.map(|item| format!("---\napiVersion: drover.dev/v1alpha1\nkind: {item}\n")).concat()
 }
 
-/// Both have the first commit; the next one brings these declarations.
-fn start(policy: &str, of_b: &str) -> Result<Hub> {
+/// Rolls out the first commit to both clusters, then writes these declarations for the next commit.
+fn start(policy: &str, b_spec: &str) -> Result<Hub> {
     let first = declarations("waves: [{maxConcurrent: 1}]", "");
     let mut hub = Hub::start_with(&[("drover.yaml", &first), ("web/web.yaml", &config_map("web", "one"))])?;
     for cluster in ["a", "b"] {
         hub.fleet.join(cluster, Where::Memory)?;
     }
     wait(&hub, "web", "done", 2)?;
-    hub.fleet.repo.write("drover.yaml", &declarations(policy, of_b))?;
+    hub.fleet.repo.write("drover.yaml", &declarations(policy, b_spec))?;
     Ok(hub)
 }
 
-/// Waits until `b` has a hold of a kind, and gives it.
-fn held(hub: &Hub, kind: &str) -> Result<Json> {
-    let hold = |status: &Json| bundle(status, "b", "main/web").map(|one| one["hold"].clone()).unwrap_or_default();
+/// Waits until `b` has a hold of this kind, and returns it.
+fn wait_for_hold(hub: &Hub, kind: &str) -> Result<Json> {
+    let hold = |status: &Json| bundle(status, "b", "main/web").map(|item| item["hold"].clone()).unwrap_or_default();
     hub.fleet.wait(kind, |status| hold(status)["kind"] == kind).map(|status| hold(&status))
 }
 
 fn wait_read(hub: &Hub, commit: &str) -> Result<()> {
-    hub.fleet.wait("the hub to read it", |status| status["sources"][0]["commit"] == commit).map(drop)
+    hub.fleet.wait("the hub to read the commit", |status| status["sources"][0]["commit"] == commit).map(drop)
 }
 
 #[test]
-fn a_cluster_s_own_window_holds_it_until_it_is_moved_or_somebody_is_in_a_hurry() -> Result<()> {
+fn cluster_window_holds_rollout_until_changed_or_expedited() -> Result<()> {
     let policy = "waves: [{selector: {matchLabels: {tier: canary}}}, {name: nights, windows: cluster}]";
-    let now = minutes()? / 60 % 24;
+    let now = unix_minutes()? / 60 % 24;
     let window = |hour: u64| format!("maintenance: [{{schedule: '0 {} * * *', duration: 3h}}]", hour % 24);
     let hub = start(policy, &window(now + 12))?;
     commit(&hub, "two")?;
-    let hold = held(&hub, "window")?;
+    let hold = wait_for_hold(&hub, "window")?;
     let opens = format!("T{:02}:00:00", (now + 12) % 24);
     ensure!(hold["wave"] == "nights" && hold["until"].as_str().is_some_and(|until| until.contains(&opens)), "{hold}");
 
-    // Of what is merged meanwhile the newest follows, and is in no hurry.
+    // The newest commit merged in the meantime rolls out next, and does not inherit the expedite.
     wait_read(&hub, &commit(&hub, "three")?)?;
     let fourth = commit(&hub, "four")?;
     wait_read(&hub, &fourth)?;
     let second = wait(&hub, "web", "running", 1)?["number"].as_u64().context("no number")?;
-    say(&hub, &["rollout", "expedite"])?;
-    wait_for("the newest to set out", || Ok(rollout(&hub, "web")?["commit"] == fourth.as_str()))?;
+    operate(&hub, &["rollout", "expedite"])?;
+    wait_for("the newest commit to start rolling out", || Ok(rollout(&hub, "web")?["commit"] == fourth.as_str()))?;
     ensure!(wait(&hub, "web", "running", 1)?["number"] == second + 1);
-    held(&hub, "window")?;
+    wait_for_hold(&hub, "window")?;
     hub.fleet.wait_settled(&hub.commit("drover.yaml", &declarations(policy, &window(now)))?).map(drop)
 }
 
 #[test]
-fn who_is_gone_with_the_release_in_its_hands_keeps_its_slot() -> Result<()> {
+fn cluster_that_disconnects_mid_update_keeps_its_slot() -> Result<()> {
     let mut hub = start("waves: [{maxConcurrent: 1, approval: required}]", "")?;
     let second = commit(&hub, "two")?;
-    held(&hub, "approval")?;
-    // Its stream stands, and it says nothing.
-    sys::send_signal(hub.fleet.spoke_pid("a").context("a does not run")?, libc::SIGSTOP)?;
-    say(&hub, &["rollout", "approve"])?;
-    held(&hub, "slot")?;
+    wait_for_hold(&hub, "approval")?;
+    // The stream stays open, but the spoke stops responding.
+    sys::send_signal(hub.fleet.spoke_pid("a").context("spoke a is not running")?, libc::SIGSTOP)?;
+    operate(&hub, &["rollout", "approve"])?;
+    wait_for_hold(&hub, "slot")?;
     hub.fleet.kill_spoke("a");
-    wait_for("it to count as silent", || Ok(rollout(&hub, "web")?["waves"][0]["silent"] == 1))?;
-    ensure!(held(&hub, "slot")?["slots"] == 1);
+    wait_for("the cluster to count as silent", || Ok(rollout(&hub, "web")?["waves"][0]["silent"] == 1))?;
+    ensure!(wait_for_hold(&hub, "slot")?["slots"] == 1);
     hub.fleet.start_spoke("a")?;
     hub.fleet.wait_settled(&second)?;
     let history: Json = serde_json::from_str(&hub.fleet.drover(&["history", "web", "-o", "json"])?)?;
@@ -90,33 +90,33 @@ fn who_is_gone_with_the_release_in_its_hands_keeps_its_slot() -> Result<()> {
 }
 
 #[test]
-fn a_way_back_leads_to_the_commit_that_is_named_and_no_later_commit_undoes_it() -> Result<()> {
+fn rollback_pins_the_named_commit_despite_later_commits() -> Result<()> {
     let hub = start("waves: [{maxConcurrent: 1}]", "")?;
     let first = hub.head()?;
     for value in ["two", "three"] {
         hub.fleet.wait_settled(&commit(&hub, value)?)?;
     }
-    say(&hub, &["rollback", "--to", &first[..10]])?;
+    operate(&hub, &["rollback", "--to", &first[..10]])?;
     ensure!(wait(&hub, "web", "done", 2)?["commit"] == first.as_str());
-    ensure!(held(&hub, "pinned")?["by"] == "admin");
+    ensure!(wait_for_hold(&hub, "pinned")?["by"] == "admin");
     wait_read(&hub, &commit(&hub, "four")?)?;
     wait_read(&hub, &commit(&hub, "three")?)?;
-    say(&hub, &["rollback", "--unpin"])?;
-    ensure!(held(&hub, "aborted")?["by"] == "drover-hub");
+    operate(&hub, &["rollback", "--unpin"])?;
+    ensure!(wait_for_hold(&hub, "aborted")?["by"] == "drover-hub");
     Ok(())
 }
 
 #[tokio::test]
-async fn an_order_that_arrives_twice_is_carried_out_once() -> Result<()> {
+async fn duplicate_rollout_action_is_executed_once() -> Result<()> {
     let hub = start("waves: [{approval: required}]", "")?;
     commit(&hub, "two")?;
-    held(&hub, "approval")?;
+    wait_for_hold(&hub, "approval")?;
     let pause = SteerRollout { bundle: "main/web".into(), order: Order::Pause.into(), ..SteerRollout::default() };
     let command = Some(Command::SteerRollout(pause));
     let request = ExecuteRequest { request_id: "once".into(), reason: "a test".into(), command };
     let first = hub.control(Some(&hub.admin()))?.execute(request.clone()).await?.into_inner();
-    held(&hub, "paused")?;
-    say(&hub, &["rollout", "resume"])?;
+    wait_for_hold(&hub, "paused")?;
+    operate(&hub, &["rollout", "resume"])?;
     let again = hub.control(Some(&hub.admin()))?.execute(request).await?.into_inner();
     ensure!(again.message == first.message && rollout(&hub, "web")?["state"] == "running", "{again:?}");
     Ok(())

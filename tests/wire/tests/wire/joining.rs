@@ -1,4 +1,4 @@
-//! Join tokens: what they admit, how often, until when, and to which hub alone they lead.
+//! Tests join tokens: allowed names, use limits, expiry and hub authentication.
 
 use anyhow::{Result, ensure};
 use proto_wire::enroll::JoinResponse;
@@ -10,12 +10,12 @@ use tests_wire::spoke::Spoke;
 use tests_wire::until;
 use tonic::{Code, Status};
 
-fn code(answer: Result<JoinResponse, Status>) -> Option<Code> {
-    answer.err().map(|status| status.code())
+fn code(response: Result<JoinResponse, Status>) -> Option<Code> {
+    response.err().map(|status| status.code())
 }
 
 #[tokio::test]
-async fn a_wrong_secret_and_an_unknown_token_are_told_the_same() -> Result<()> {
+async fn wrong_secret_and_unknown_token_get_the_same_error() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.token("a", 1, 0).await?;
     let key = KeyPair::generate()?;
@@ -27,13 +27,13 @@ async fn a_wrong_secret_and_an_unknown_token_are_told_the_same() -> Result<()> {
     assert_eq!(refusals[0].code(), Code::PermissionDenied);
     assert_eq!(refusals[0].message(), refusals[1].message());
     ensure!(!refusals[0].message().contains("guessed"));
-    // No use of it was spent.
+    // The failed attempts did not consume a use.
     hub.join(&token, "a", &key).await?;
     Ok(())
 }
 
 #[tokio::test]
-async fn a_token_admits_its_names_alone() -> Result<()> {
+async fn token_admits_only_matching_names() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.token("store-*", 9, 0).await?;
     let key = KeyPair::generate()?;
@@ -41,12 +41,12 @@ async fn a_token_admits_its_names_alone() -> Result<()> {
     assert_eq!(code(hub.join(&token, "store-1", &key).await), None);
     let other = KeyPair::generate()?;
     let taken = hub.join(&token, "store-1", &other).await;
-    assert_eq!(code(taken), Some(Code::FailedPrecondition), "a name that another key holds");
+    assert_eq!(code(taken), Some(Code::FailedPrecondition), "the name is enrolled with another key");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_token_is_used_up_but_a_repetition_costs_nothing() -> Result<()> {
+async fn repeated_join_does_not_consume_a_token_use() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.token("*", 1, 0).await?;
     let (key, other) = (KeyPair::generate()?, KeyPair::generate()?);
@@ -59,14 +59,14 @@ async fn a_token_is_used_up_but_a_repetition_costs_nothing() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_token_runs_out() -> Result<()> {
+async fn rejects_expired_token() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.token("*", 1_000, 1).await?;
     let mut number = 0;
-    until("the token has run out", async || {
+    until("the token has expired", async || {
         number += 1;
-        let answer = hub.join(&token, &format!("late-{number}"), &KeyPair::generate()?).await;
-        match code(answer) {
+        let response = hub.join(&token, &format!("late-{number}"), &KeyPair::generate()?).await;
+        match code(response) {
             None => Ok(false),
             Some(Code::FailedPrecondition | Code::PermissionDenied) => Ok(true),
             Some(other) => anyhow::bail!("refused with {other:?}"),
@@ -76,10 +76,10 @@ async fn a_token_runs_out() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_spoke_tells_a_man_in_the_middle_nothing() -> Result<()> {
+async fn spoke_does_not_send_its_token_to_the_wrong_hub() -> Result<()> {
     let (hub, other) = (Hub::start()?, Hub::start()?);
     let mut token = hub.token("a", 1, 0).await?;
-    // The token of one hub, and another one answers at its address: a real one, with its own CA.
+    // Point the token at a different hub, which has its own CA.
     let address = token.addresses.clone();
     token.addresses = vec![other.address()?.to_owned()];
     let folder = hub.fleet.dir().join("deceived");
@@ -90,7 +90,7 @@ async fn a_spoke_tells_a_man_in_the_middle_nothing() -> Result<()> {
         Process::start("drover-spoke", command, &log)
     };
     let spoke = start(token.encode())?;
-    until("the spoke refuses the stranger", async || {
+    until("the spoke refuses the wrong hub", async || {
         Ok(std::fs::read_to_string(&log)?.contains("no stream to the hub"))
     })
     .await?;
@@ -98,16 +98,16 @@ async fn a_spoke_tells_a_man_in_the_middle_nothing() -> Result<()> {
     ensure!(!text.contains(&token.secret), "a secret in the log");
     ensure!(!folder.join("enrolment.json").exists());
     drop(spoke);
-    // With the true address the same token still works: its secret was told to nobody.
+    // The token still works at the right address, because its secret was never sent.
     token.addresses = address;
     let _spoke = start(token.encode())?;
     until("the spoke joins", async || Ok(folder.join("enrolment.json").exists())).await?;
-    hub.status_until(|status| status.clusters.iter().any(|one| one.cluster == "a" && one.connected)).await?;
+    hub.status_until(|status| status.clusters.iter().any(|item| item.cluster == "a" && item.connected)).await?;
     Ok(())
 }
 
 #[tokio::test]
-async fn joining_again_after_a_lost_answer_leaves_one_cluster() -> Result<()> {
+async fn retried_join_creates_one_cluster() -> Result<()> {
     let hub = Hub::start()?;
     let token = hub.token("a", 1, 0).await?;
     let key = KeyPair::generate()?;

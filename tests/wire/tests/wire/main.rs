@@ -1,5 +1,5 @@
-//! What must hold on the wire, with real TLS, tonic and processes: who is let in, what is fenced off, what a slow or
-//! broken peer costs, and what a killed program leaves behind.
+//! End-to-end tests with real TLS, gRPC and processes: authentication, fencing, slow or faulty peers, rollouts and
+//! crash recovery.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod budgets;

@@ -1,4 +1,4 @@
-//! Messages: small ones only, whatever is sent; and a peer that sends what no spoke would ends its own stream alone.
+//! Tests that sync messages stay small, and that a protocol violation ends only the offender's stream.
 
 use anyhow::{Context as _, Result};
 use prost::Message as _;
@@ -9,7 +9,7 @@ use tests_wire::hub::{DECLARATIONS, Hub, config_map};
 use tests_wire::spoke::{Spoke, Stream};
 use tonic::Code;
 
-/// Text that no compression makes smaller by much.
+/// Pseudo-random text that compresses poorly.
 fn noise(bytes: usize, seed: u64) -> String {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let letters = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -23,15 +23,15 @@ fn noise(bytes: usize, seed: u64) -> String {
 }
 
 #[tokio::test]
-async fn no_message_is_above_4_kib_whatever_the_object() -> Result<()> {
+async fn messages_stay_within_4_kib_for_large_objects() -> Result<()> {
     let bytes = 1024 * 1024;
     let hub =
         Hub::start_with(&[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", &noise(bytes, 1)))])?;
     let (mut spoke, mut stream) = Spoke::attached(&hub, "a").await?;
-    assert!(spoke.bodies.values().any(|body| body.len() > bytes), "the whole object came");
+    assert!(spoke.bodies.values().any(|body| body.len() > bytes), "the whole object must arrive");
     assert!(stream.count > 150, "{} messages", stream.count);
     assert!(stream.largest_bytes <= limits::SYNC_MESSAGE_BYTES_MAX, "{} bytes", stream.largest_bytes);
-    // Nor is a difference, though it is cheap.
+    // An update stays within the message limit too, and only the difference is sent.
     let (count, sent) = (stream.count, hub.cluster("a").await?.sent_delta_bytes);
     hub.commit("web/web.yaml", &config_map("web", &format!("{}-changed", noise(bytes, 1))))?;
     spoke.follow(&mut stream, |spoke| spoke.holds("-changed")).await?;
@@ -49,7 +49,7 @@ fn chunk(data: usize, last: bool) -> Chunk {
     Chunk { data: vec![7; data].into(), last }
 }
 
-/// What a hostile peer says, after a proper Hello, until the hub has had enough.
+/// Sends one kind of protocol violation on a stream that has completed its Hello.
 async fn say(stream: &Stream, kind: &str) -> Result<()> {
     match kind {
         "garbage" => stream.say_bytes(vec![0xff; 100]).await,
@@ -65,23 +65,23 @@ async fn say(stream: &Stream, kind: &str) -> Result<()> {
             stream.say_bytes(message(Kind::Report(chunk(100, false)))).await;
             stream.say_bytes(message(Kind::Need(chunk(100, true)))).await;
         }
-        "a word between chunks" => {
+        "a message between chunks" => {
             stream.say_bytes(message(Kind::Report(chunk(100, false)))).await;
             stream.say(&ToHub::Ack { generation: 1, root: Digest::of(b"") }).await;
         }
-        "a chunk of nothing" => stream.say_bytes(message(Kind::Report(chunk(0, false)))).await,
-        "a report that is none" => stream.say_bytes(message(Kind::Report(chunk(100, true)))).await,
-        "an Ack of nothing sent" => stream.say(&ToHub::Ack { generation: 99, root: Digest::of(b"") }).await,
-        "a request that is no certificate's" => stream.say(&ToHub::Renew(b"nonsense".to_vec())).await,
+        "an empty chunk" => stream.say_bytes(message(Kind::Report(chunk(0, false)))).await,
+        "an invalid report" => stream.say_bytes(message(Kind::Report(chunk(100, true)))).await,
+        "an Ack of an unsent delta" => stream.say(&ToHub::Ack { generation: 99, root: Digest::of(b"") }).await,
+        "an invalid CSR" => stream.say(&ToHub::Renew(b"nonsense".to_vec())).await,
         other => anyhow::bail!("no such kind: {other}"),
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn a_peer_that_breaks_the_protocol_ends_its_own_stream_alone() -> Result<()> {
+async fn protocol_violation_ends_only_that_stream() -> Result<()> {
     let hub = Hub::start()?;
-    let (mut other, mut others) = Spoke::attached(&hub, "b").await?;
+    let (mut other, mut other_stream) = Spoke::attached(&hub, "b").await?;
     let mut spoke = Spoke::join(&hub, "a").await?;
     for kind in [
         "garbage",
@@ -90,15 +90,15 @@ async fn a_peer_that_breaks_the_protocol_ends_its_own_stream_alone() -> Result<(
         "a message above the limit",
         "a blob above the limit",
         "interleaved chunks",
-        "a word between chunks",
-        "a chunk of nothing",
-        "a report that is none",
-        "an Ack of nothing sent",
-        "a request that is no certificate's",
+        "a message between chunks",
+        "an empty chunk",
+        "an invalid report",
+        "an Ack of an unsent delta",
+        "an invalid CSR",
     ] {
         let mut stream = spoke.connect(&hub).await?;
         let before = spoke.hello.session_token.clone();
-        // An Ack counts only while a delta is under way, so the delta is left unanswered.
+        // An Ack is only checked while a delta is in flight, so leave the delta unacknowledged.
         let welcome = stream.next().await?.with_context(|| format!("no welcome before {kind}"))?;
         if let proto_model::delta::ToSpoke::Welcome { session_token, .. } = welcome {
             spoke.hello.session_token = session_token;
@@ -106,20 +106,20 @@ async fn a_peer_that_breaks_the_protocol_ends_its_own_stream_alone() -> Result<(
         assert_ne!(spoke.hello.session_token, before);
         say(&stream, kind).await?;
         let status = stream.end().await.with_context(|| kind.to_owned())?;
-        // What does not even read is a broken transport; what reads but means nothing is told.
-        let reads = !["garbage", "an unknown kind", "a message above the limit"].contains(&kind);
-        assert!(!reads || status.is_some_and(|status| status.code() == Code::InvalidArgument), "{kind}");
+        // Undecodable bytes are a transport error. A decodable but invalid message gets InvalidArgument.
+        let is_decodable = !["garbage", "an unknown kind", "a message above the limit"].contains(&kind);
+        assert!(!is_decodable || status.is_some_and(|status| status.code() == Code::InvalidArgument), "{kind}");
     }
-    // Its next stream is served as ever, and the other one never noticed.
+    // The spoke's next stream works normally, and the other spoke was unaffected.
     let mut stream = spoke.connect(&hub).await?;
     spoke.follow(&mut stream, |spoke| !spoke.entries.is_empty()).await?;
     hub.commit("web/web.yaml", &config_map("web", "after-all-that"))?;
-    other.follow(&mut others, |spoke| spoke.holds("after-all-that")).await?;
+    other.follow(&mut other_stream, |spoke| spoke.holds("after-all-that")).await?;
     spoke.follow(&mut stream, |spoke| spoke.holds("after-all-that")).await
 }
 
 #[tokio::test]
-async fn a_stream_begins_with_a_hello_or_not_at_all() -> Result<()> {
+async fn stream_must_start_with_exactly_one_hello() -> Result<()> {
     let hub = Hub::start()?;
     let spoke = Spoke::join(&hub, "a").await?;
     let mut stream = spoke.open(&hub).await?;
@@ -128,7 +128,7 @@ async fn a_stream_begins_with_a_hello_or_not_at_all() -> Result<()> {
     let mut twice = spoke.connect(&hub).await?;
     twice.say(&ToHub::Hello(spoke.hello.clone())).await;
     assert_eq!(twice.broken().await?.code(), Code::InvalidArgument);
-    // Silence is bounded as well.
+    // A stream that never sends Hello times out.
     let mut silent = spoke.open(&hub).await?;
     assert_eq!(silent.broken().await?.code(), Code::InvalidArgument);
     Ok(())

@@ -1,4 +1,4 @@
-//! Who gets new content first, when, and what becomes of it where it fails.
+//! Tests wave membership, maintenance windows and automatic rollback.
 
 use std::time::SystemTime;
 
@@ -11,7 +11,7 @@ use super::policies::{SERVER, rollout, wait};
 
 const CLUSTERS: [(&str, &str); 3] = [("a", "1"), ("b", r#"'"many"'"#), ("c", "1")];
 
-/// A bundle of its own for each policy.
+/// Declares one bundle for each policy.
 fn declarations(policies: &[(&str, &str)]) -> String {
     let mut text = String::new();
     for (name, spec) in policies {
@@ -54,7 +54,7 @@ fn start(policies: &[(&str, &str)]) -> Result<Hub> {
 }
 
 #[test]
-fn what_fails_goes_back_and_is_not_tried_again_by_itself() -> Result<()> {
+fn failed_release_is_rolled_back_and_not_retried() -> Result<()> {
     let policy = r#"waves: [{take: 2}, {}], onFailure: rollback"#;
     let hub = start(&[("web", policy)])?;
     let first = hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned();
@@ -62,17 +62,19 @@ fn what_fails_goes_back_and_is_not_tried_again_by_itself() -> Result<()> {
 
     hub.fleet.repo.write("web/server.yaml", SERVER)?;
     hub.fleet.repo.commit("two")?;
-    let refused = wait(&hub, "web", "aborted", 0)?;
-    ensure!(refused["said"]["why"].as_str().is_some_and(|why| why.contains("failed")), "{refused:#}");
+    let aborted = wait(&hub, "web", "aborted", 0)?;
+    ensure!(aborted["said"]["why"].as_str().is_some_and(|why| why.contains("failed")), "{aborted:#}");
     let all_back = |status: &Json| {
         let clusters = status["clusters"].as_array().cloned().unwrap_or_default();
-        let is_back =
-            |one: &Json| one["bundles"][0]["commit"] == first.as_str() && one["bundles"][0]["health"] == "Healthy";
+        let is_back = |cluster_status: &Json| {
+            cluster_status["bundles"][0]["commit"] == first.as_str()
+                && cluster_status["bundles"][0]["health"] == "Healthy"
+        };
         clusters.len() == 3 && clusters.iter().all(is_back)
     };
-    hub.fleet.wait("all are back", all_back)?;
+    hub.fleet.wait("all clusters are rolled back", all_back)?;
 
-    // Who failed, and why, in the words of its spoke; and that they went back.
+    // The history records the rollback, the failed cluster and its spoke's error message.
     let history: Json = serde_json::from_str(&hub.fleet.drover(&["history", "web", "-o", "json"])?)?;
     let (back, failed) = (&history["rollouts"][1], &history["rollouts"][2]);
     ensure!(back["back"] == true && back["state"] == "done" && back["commit"] == first.as_str(), "{history:#}");
@@ -82,19 +84,19 @@ fn what_fails_goes_back_and_is_not_tried_again_by_itself() -> Result<()> {
     Ok(())
 }
 
-/// Since 1970.
-pub(super) fn minutes() -> Result<u64> {
+/// Minutes since the Unix epoch.
+pub(super) fn unix_minutes() -> Result<u64> {
     Ok(SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_secs() / 60)
 }
 
 #[test]
-fn a_canary_without_labels_goes_first_and_a_window_opens_by_itself() -> Result<()> {
-    // The first content goes to whoever joins; a word is asked for from the second on.
+fn take_selects_a_canary_and_window_opens_on_schedule() -> Result<()> {
+    // The first release goes to clusters as they join; approval is required from the second on.
     let hub = start(&[("few", "waves: [{take: 1}, {}]")])?;
     wait(&hub, "few", "done", 3)?;
     let few = ("few", "waves: [{take: 1}, {approval: required}]");
-    // The minute after the next one begins in one or two.
-    let opens = minutes()? + 2;
+    // The window opens in one to two minutes.
+    let opens = unix_minutes()? + 2;
     let night =
         format!("waves: [{{windows: [{{schedule: '{} {} * * *', duration: 1h}}]}}]", opens % 60, opens / 60 % 24);
     hub.fleet.repo.write("drover.yaml", &declarations(&[few, ("night", &night)]))?;
@@ -104,19 +106,19 @@ fn a_canary_without_labels_goes_first_and_a_window_opens_by_itself() -> Result<(
 
     let few = wait(&hub, "few", "running", 1)?;
     ensure!(few["waves"][0]["clusters"] == 1 && few["waves"][1]["clusters"] == 2, "{few:#}");
-    wait_for("the others to wait for a word", || Ok(rollout(&hub, "few")?["waves"][1]["state"] == "approval"))?;
+    wait_for("the second wave to wait for approval", || Ok(rollout(&hub, "few")?["waves"][1]["state"] == "approval"))?;
     let night = rollout(&hub, "night")?;
     ensure!(night["well"] == 0 && night["waves"][0]["shut"] == 3, "{night:#}");
     let explained = hub.fleet.drover(&["explain", "a", "night"])?;
     ensure!(explained.contains("window"), "{explained}");
     wait(&hub, "night", "done", 3)?;
-    ensure!(minutes()? >= opens);
-    ensure!(rollout(&hub, "few")?["well"] == 1, "nobody agreed");
+    ensure!(unix_minutes()? >= opens);
+    ensure!(rollout(&hub, "few")?["well"] == 1, "the second wave started without approval");
     Ok(())
 }
 
-/// Two waves; the second one waits for a word.
-fn asks(clusters: &[(&str, &str)]) -> String {
+/// Declares two waves, of which the second requires approval.
+fn approval_declarations(clusters: &[(&str, &str)]) -> String {
     let mut text = "apiVersion: drover.dev/v1alpha1
 kind: RolloutPolicy
 metadata: {name: asks}
@@ -139,18 +141,18 @@ spec: {path: web, namespace: shop, rollout: asks, targets: [{selector: {}}]}
     text
 }
 
-/// The rollout under way neither stops nor begins anew for those that join; each gets what its wave has.
+/// Joining clusters neither stop nor restart a running rollout. Each gets the current release of its wave.
 #[test]
-fn who_joins_midway_gets_what_its_wave_has() -> Result<()> {
+fn cluster_joining_mid_rollout_gets_the_release_of_its_wave() -> Result<()> {
     let mut clusters = vec![("a", "first"), ("b", "rest")];
-    let files = [("drover.yaml", &*asks(&clusters)), ("web/web.yaml", &*config_map("web", "one"))];
+    let files = [("drover.yaml", &*approval_declarations(&clusters)), ("web/web.yaml", &*config_map("web", "one"))];
     let mut hub = Hub::start_with(&files)?;
     for (cluster, _) in &clusters {
         hub.fleet.join(cluster, Where::Memory)?;
     }
     let approve = ["rollout", "approve", "web", "--reason", "looked at"];
-    // Where none has joined yet, a wave has nobody to ask for.
-    wait_for("the first content to be everywhere", || {
+    // A wave needs no approval while none of its clusters has joined.
+    wait_for("the first release to reach all clusters", || {
         let now = rollout(&hub, "web").unwrap_or_default();
         if now["waves"][1]["state"] == "approval" {
             hub.fleet.drover(&approve)?;
@@ -160,32 +162,37 @@ fn who_joins_midway_gets_what_its_wave_has() -> Result<()> {
 
     hub.fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
     let second = hub.fleet.repo.commit("two")?;
-    let mut under_way = Json::Null;
-    wait_for("the second wave to wait for a word", || {
-        under_way = rollout(&hub, "web")?;
-        Ok(under_way["well"] == 1 && under_way["waves"][1]["state"] == "approval")
+    let mut before_join = Json::Null;
+    wait_for("the second wave to wait for approval", || {
+        before_join = rollout(&hub, "web")?;
+        Ok(before_join["well"] == 1 && before_join["waves"][1]["state"] == "approval")
     })?;
     clusters.extend([("c", "first"), ("d", "rest")]);
-    hub.fleet.repo.write("drover.yaml", &asks(&clusters))?;
+    hub.fleet.repo.write("drover.yaml", &approval_declarations(&clusters))?;
     let third = hub.fleet.repo.commit("two more clusters")?;
     hub.fleet.wait("the clusters to be declared", |status| status["clusters"].as_array().map_or(0, Vec::len) == 4)?;
     for cluster in ["c", "d"] {
         hub.fleet.join(cluster, Where::Memory)?;
     }
-    let runs = |status: &Json, cluster: &str| {
-        bundle(status, cluster, "main/web").filter(|one| one["health"] == "Healthy").map(|one| one["commit"].clone())
+    let healthy_commit = |status: &Json, cluster: &str| {
+        bundle(status, cluster, "main/web")
+            .filter(|cluster_status| cluster_status["health"] == "Healthy")
+            .map(|cluster_status| cluster_status["commit"].clone())
     };
     let both_have = |status: &Json| {
-        let [a, b, c, d] = ["a", "b", "c", "d"].map(|cluster| runs(status, cluster));
+        let [a, b, c, d] = ["a", "b", "c", "d"].map(|cluster| healthy_commit(status, cluster));
         a.is_some() && b.is_some() && a == c && b == d && a != b
     };
-    hub.fleet.wait("both to get what their waves have", both_have)?;
-    let goes_on = rollout(&hub, "web")?;
-    ensure!(goes_on["number"] == under_way["number"] && goes_on["waves"][1]["state"] == "approval", "{goes_on:#}");
+    hub.fleet.wait("both new clusters to get the release of their wave", both_have)?;
+    let after_join = rollout(&hub, "web")?;
+    ensure!(
+        after_join["number"] == before_join["number"] && after_join["waves"][1]["state"] == "approval",
+        "{after_join:#}"
+    );
 
     hub.fleet.drover(&approve)?;
     let done = wait(&hub, "web", "done", 4)?;
-    ensure!(done["number"] == under_way["number"], "{done:#}");
+    ensure!(done["number"] == before_join["number"], "{done:#}");
     ensure!([&second, &third].iter().any(|commit| done["commit"] == commit.as_str()), "{done:#}");
     Ok(())
 }

@@ -1,5 +1,4 @@
-//! What operators suspend and which clusters they let leave, with real programs: nothing is touched, it survives every
-//! restart, and what leaves lets go.
+//! Tests suspension and cluster removal with real processes, including restarts of the hub and the spoke.
 
 use std::process::Command;
 
@@ -37,80 +36,86 @@ fn web(status: &Json) -> Json {
     bundle(status, "a", "main/web").cloned().unwrap_or_default()
 }
 
-/// The ConfigMap of the bundle in cluster `a`, of which the spoke does not run; it is removed where that is asked for.
-fn object(hub: &Hub, removes: bool) -> Result<Option<Json>> {
+/// Reads the bundle's ConfigMap from cluster `a`, and deletes it if `delete` is set. The spoke must be stopped.
+fn object(hub: &Hub, delete: bool) -> Result<Option<Json>> {
     let memory = Memory::open(&hub.fleet.spoke_dir("a").join("cluster"), "a")?;
     let identity = Identity { kind: GroupKind::of("v1", "ConfigMap"), namespace: "shop".into(), name: "web".into() };
     Ok(memory.with_state(|state, now| {
         let found = state.object(&identity);
-        if removes {
+        if delete {
             state.remove(&identity, now);
         }
         found
     }))
 }
 
-/// What the spoke says of itself at its cluster.
-fn told_there(hub: &Hub) -> Result<Json> {
+/// The output of `drover-spoke status`.
+fn local_status(hub: &Hub) -> Result<Json> {
     let mut command = Command::new(program("drover-spoke")?);
     command.args(["status", "-o", "json", "--dir"]).arg(hub.fleet.spoke_dir("a"));
-    serde_json::from_str(&run(command)?).context("no JSON")
+    serde_json::from_str(&run(command)?).context("the status is not valid JSON")
 }
 
-/// A command whose answer is told as one document.
-fn told(hub: &Hub, args: &[&str]) -> Result<String> {
-    let answer: Json = serde_json::from_str(&hub.fleet.drover(&[args, &["-o", "json"]].concat())?)?;
-    Ok(answer["message"].as_str().unwrap_or_default().to_owned())
+/// Runs `drover` and returns the `message` field of its JSON output.
+fn command_message(hub: &Hub, args: &[&str]) -> Result<String> {
+    let response: Json = serde_json::from_str(&hub.fleet.drover(&[args, &["-o", "json"]].concat())?)?;
+    Ok(response["message"].as_str().unwrap_or_default().to_owned())
 }
 
 fn is_known(hub: &Hub) -> Result<bool> {
     let status = hub.fleet.status()?;
-    Ok(status["clusters"].as_array().is_some_and(|all| all.iter().any(|one| one["cluster"] == "a")))
+    Ok(status["clusters"].as_array().is_some_and(|items| items.iter().any(|item| item["cluster"] == "a")))
 }
 
 #[test]
-fn what_is_suspended_at_the_hub_is_left_alone_through_every_restart() -> Result<()> {
+fn hub_suspension_survives_restarts() -> Result<()> {
     let mut hub = started()?;
-    // It hears of it when it comes back.
+    // The spoke learns of the suspension when it reconnects.
     hub.fleet.kill_spoke("a");
-    hub.fleet.wait("the spoke is gone", |status| status["clusters"][0]["connected"] == false)?;
-    let said = told(&hub, &["suspend", "a", "web", "--for", "1h", "--reason", "an audit"])?;
-    ensure!(said.starts_with("suspended main/web in a until ") && said.contains("is not connected"), "{said}");
+    hub.fleet.wait("the spoke disconnects", |status| status["clusters"][0]["connected"] == false)?;
+    let message = command_message(&hub, &["suspend", "a", "web", "--for", "1h", "--reason", "an audit"])?;
+    ensure!(message.starts_with("suspended main/web in a until ") && message.contains("is not connected"), "{message}");
     hub.fleet.start_spoke("a")?;
-    // Until the spoke has heard, and written it down, it would put the object back.
-    let is_unheard =
-        |shown: &Json| shown["suspensions"][0]["message"].as_str().is_none_or(|one| one.contains("not said"));
-    hub.fleet.wait("it has heard", |status| web(status)["suspended"] == true && !is_unheard(&web(status)))?;
-    // Somebody removes the object while nobody looks.
+    // Until the spoke has received and stored the suspension, it would recreate the object.
+    let is_unconfirmed = |web_status: &Json| {
+        web_status["suspensions"][0]["message"].as_str().is_none_or(|item| item.contains("not said"))
+    };
+    hub.fleet.wait("the spoke confirms the suspension", |status| {
+        web(status)["suspended"] == true && !is_unconfirmed(&web(status))
+    })?;
+    // Delete the object while the spoke is stopped.
     hub.fleet.kill_spoke("a");
-    hub.fleet.wait("the spoke is gone", |status| status["clusters"][0]["connected"] == false)?;
+    hub.fleet.wait("the spoke disconnects", |status| status["clusters"][0]["connected"] == false)?;
     let object_before = object(&hub, true)?;
     ensure!(object_before.is_some());
     hub.fleet.start_spoke("a")?;
-    let shown = web(&hub.fleet.wait("it is seen to be missing", |status| web(status)["drifted"] == true)?);
-    let suspension = &shown["suspensions"][0];
-    ensure!(shown["suspended"] == true && suspension["at"] == "hub" && suspension["reason"] == "an audit", "{shown}");
+    let web_status = web(&hub.fleet.wait("drift is reported", |status| web(status)["drifted"] == true)?);
+    let suspension = &web_status["suspensions"][0];
+    ensure!(
+        web_status["suspended"] == true && suspension["at"] == "hub" && suspension["reason"] == "an audit",
+        "{web_status}"
+    );
     ensure!(suspension["by"].is_string() && suspension["until"].is_string(), "{suspension}");
-    // New content waits, here and there.
+    // A new release is held.
     let head = hub.commit("web/web.yaml", &config_map("web", "two"))?;
-    hub.fleet.wait("it is held", |status| web(status)["hold"]["kind"] == "suspended")?;
-    // The hub is lost, and the spoke starts on its own.
+    hub.fleet.wait("the release is held", |status| web(status)["hold"]["kind"] == "suspended")?;
+    // The spoke restarts while the hub is down.
     hub.fleet.kill_hub();
     hub.fleet.kill_spoke("a");
     hub.fleet.start_spoke("a")?;
-    wait_for("the spoke still knows", || {
-        let there = told_there(&hub).unwrap_or_default();
-        Ok(there["suspended"][0]["bundle"] == "main/web" && there["suspended"][0]["at_hub"] == true)
+    wait_for("the spoke to restore the suspension", || {
+        let local = local_status(&hub).unwrap_or_default();
+        Ok(local["suspended"][0]["bundle"] == "main/web" && local["suspended"][0]["at_hub"] == true)
     })?;
     hub.fleet.start_hub()?;
-    hub.fleet.wait("it is back and held", |status| {
+    hub.fleet.wait("the spoke reconnects and is still suspended", |status| {
         status["clusters"][0]["connected"] == true && web(status)["hold"]["kind"] == "suspended"
     })?;
     hub.fleet.kill_spoke("a");
-    ensure!(object(&hub, false)?.is_none(), "somebody put it back");
+    ensure!(object(&hub, false)?.is_none(), "the object was recreated despite the suspension");
     hub.fleet.start_spoke("a")?;
-    let said = told(&hub, &["resume", "a", "web", "--reason", "done"])?;
-    ensure!(said == "resumed main/web in a", "{said}");
+    let message = command_message(&hub, &["resume", "a", "web", "--reason", "done"])?;
+    ensure!(message == "resumed main/web in a", "{message}");
     hub.fleet.wait_settled(&head)?;
     let audit = hub.fleet.drover(&["get", "audit"])?;
     ensure!(audit.contains("suspended main/web in cluster a for 1h") && audit.contains("an audit"), "{audit}");
@@ -118,61 +123,68 @@ fn what_is_suspended_at_the_hub_is_left_alone_through_every_restart() -> Result<
 }
 
 #[test]
-fn a_suspension_made_at_the_cluster_is_not_ended_at_the_hub() -> Result<()> {
+fn hub_cannot_resume_a_local_suspension() -> Result<()> {
     let hub = started()?;
-    told(&hub, &["suspend", "a", "--for", "1h"])?;
+    command_message(&hub, &["suspend", "a", "--for", "1h"])?;
     let mut command = Command::new(program("drover-spoke")?);
     command.args(["suspend", "web", "--for", "1h", "--reason", "night", "--dir"]).arg(hub.fleet.spoke_dir("a"));
     run(command)?;
-    let both = |status: &Json| web(status)["suspensions"].as_array().is_some_and(|all| all.len() == 2);
-    let shown = web(&hub.fleet.wait("both are shown", both)?);
-    ensure!(shown["suspensions"][0]["at"] == "hub" && shown["suspensions"][1]["at"] == "cluster", "{shown}");
-    let said = told(&hub, &["resume", "a"])?;
-    ensure!(said.contains("Suspended at the cluster, which this does not end: main/web"), "{said}");
-    hub.fleet.wait("one is left", |status| {
-        let shown = web(status);
-        shown["suspended"] == true && shown["suspensions"].as_array().is_some_and(|all| all.len() == 1)
+    let both = |status: &Json| web(status)["suspensions"].as_array().is_some_and(|items| items.len() == 2);
+    let web_status = web(&hub.fleet.wait("both suspensions are shown", both)?);
+    ensure!(
+        web_status["suspensions"][0]["at"] == "hub" && web_status["suspensions"][1]["at"] == "cluster",
+        "{web_status}"
+    );
+    let message = command_message(&hub, &["resume", "a"])?;
+    ensure!(message.contains("Suspended at the cluster, which this does not end: main/web"), "{message}");
+    hub.fleet.wait("one suspension remains", |status| {
+        let web_status = web(status);
+        web_status["suspended"] == true && web_status["suspensions"].as_array().is_some_and(|items| items.len() == 1)
     })?;
     Ok(())
 }
 
 #[test]
-fn a_cluster_that_leaves_keeps_its_objects_without_our_marks() -> Result<()> {
+fn removed_cluster_keeps_its_objects_without_owner_labels() -> Result<()> {
     let mut hub = started()?;
     let declared = hub.fleet.drover(&["cluster", "remove", "a"]);
     ensure!(declared.is_err_and(|error| error.to_string().contains("remove its declaration first")));
     hub.commit("drover.yaml", ONLY_B)?;
-    hub.fleet.wait("it is undeclared", |status| status["clusters"][0]["hold"].is_string())?;
-    // Through a restart of either: it waits, and says so.
+    hub.fleet.wait("the cluster is undeclared", |status| status["clusters"][0]["hold"].is_string())?;
+    // The pending removal is reported, and survives restarts of the hub and the spoke.
     hub.fleet.kill_spoke("a");
-    hub.fleet.wait("the spoke is gone", |status| status["clusters"][0]["connected"] == false)?;
-    let said = told(&hub, &["cluster", "remove", "a"])?;
-    ensure!(said.contains("the marks are taken off the objects of its 1 bundle") && said.contains("--now"), "{said}");
+    hub.fleet.wait("the spoke disconnects", |status| status["clusters"][0]["connected"] == false)?;
+    let message = command_message(&hub, &["cluster", "remove", "a"])?;
+    ensure!(
+        message.contains("the marks are taken off the objects of its 1 bundle") && message.contains("--now"),
+        "{message}"
+    );
     hub.restart()?;
-    hub.fleet.wait("it is leaving", |status| web(status)["hold"]["kind"] == "leaving")?;
+    hub.fleet.wait("the removal is pending", |status| web(status)["hold"]["kind"] == "leaving")?;
     hub.fleet.start_spoke("a")?;
     wait_for("the cluster has left", || Ok(!is_known(&hub)?))?;
-    // Its ledger is empty, and names no hub any more.
-    wait_for("the spoke remembers no hub", || {
-        let there = told_there(&hub).unwrap_or_default();
-        Ok(there["hub"]["id"] == "" && there["bundles"].as_array().is_some_and(Vec::is_empty))
+    // The ledger is now empty and has no hub id.
+    wait_for("the spoke to forget the hub", || {
+        let local = local_status(&hub).unwrap_or_default();
+        Ok(local["hub"]["id"] == "" && local["bundles"].as_array().is_some_and(Vec::is_empty))
     })?;
     hub.fleet.kill_spoke("a");
-    let left = object(&hub, false)?.context("the object is gone")?;
-    ensure!(left["metadata"]["labels"][OWNER_LABEL].is_null(), "{left}");
-    ensure!(left["metadata"]["annotations"][OWNER_ANNOTATION].is_null(), "{left}");
-    ensure!(left["data"]["key"] == "one", "{left}");
+    let remaining = object(&hub, false)?.context("the object was deleted")?;
+    ensure!(remaining["metadata"]["labels"][OWNER_LABEL].is_null(), "{remaining}");
+    ensure!(remaining["metadata"]["annotations"][OWNER_ANNOTATION].is_null(), "{remaining}");
+    ensure!(remaining["data"]["key"] == "one", "{remaining}");
     Ok(())
 }
 
 #[test]
-fn a_cluster_whose_objects_are_deleted_waits_for_the_guard() -> Result<()> {
+fn removal_with_delete_objects_waits_for_the_guard() -> Result<()> {
     let mut hub = started()?;
     hub.commit("drover.yaml", ONLY_B)?;
-    hub.fleet.wait("it is undeclared", |status| status["clusters"][0]["hold"].is_string())?;
-    told(&hub, &["cluster", "remove", "a", "--delete-objects"])?;
-    let shown = web(&hub.fleet.wait("the guard holds it", |status| web(status)["hold"]["kind"] == "guard")?);
-    ensure!(shown["hold"]["objects_total"] == 1 && shown["sync"] == "Applied", "{shown}");
+    hub.fleet.wait("the cluster is undeclared", |status| status["clusters"][0]["hold"].is_string())?;
+    command_message(&hub, &["cluster", "remove", "a", "--delete-objects"])?;
+    let web_status =
+        web(&hub.fleet.wait("the guard holds the deletion", |status| web(status)["hold"]["kind"] == "guard")?);
+    ensure!(web_status["hold"]["objects_total"] == 1 && web_status["sync"] == "Applied", "{web_status}");
     hub.fleet.drover(&["rollout", "approve", "web", "--deletions"])?;
     wait_for("the cluster has left", || Ok(!is_known(&hub)?))?;
     hub.fleet.kill_spoke("a");
@@ -181,16 +193,16 @@ fn a_cluster_whose_objects_are_deleted_waits_for_the_guard() -> Result<()> {
 }
 
 #[test]
-fn a_cluster_that_does_not_come_back_is_forgotten_at_once() -> Result<()> {
+fn remove_now_forgets_an_offline_cluster() -> Result<()> {
     let mut hub = started()?;
     hub.commit("drover.yaml", ONLY_B)?;
-    hub.fleet.wait("it is undeclared", |status| status["clusters"][0]["hold"].is_string())?;
+    hub.fleet.wait("the cluster is undeclared", |status| status["clusters"][0]["hold"].is_string())?;
     hub.fleet.kill_spoke("a");
-    hub.fleet.wait("the spoke is gone", |status| status["clusters"][0]["connected"] == false)?;
-    told(&hub, &["cluster", "remove", "a"])?;
-    let said = told(&hub, &["cluster", "remove", "a", "--now"])?;
-    ensure!(said.contains("its objects keep their marks") && !is_known(&hub)?, "{said}");
-    let left = object(&hub, false)?.context("the object is gone")?;
-    ensure!(left["metadata"]["labels"][OWNER_LABEL].is_string(), "{left}");
+    hub.fleet.wait("the spoke disconnects", |status| status["clusters"][0]["connected"] == false)?;
+    command_message(&hub, &["cluster", "remove", "a"])?;
+    let message = command_message(&hub, &["cluster", "remove", "a", "--now"])?;
+    ensure!(message.contains("its objects keep their marks") && !is_known(&hub)?, "{message}");
+    let remaining = object(&hub, false)?.context("the object was deleted")?;
+    ensure!(remaining["metadata"]["labels"][OWNER_LABEL].is_string(), "{remaining}");
     Ok(())
 }

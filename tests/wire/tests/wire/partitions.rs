@@ -1,4 +1,4 @@
-//! Ways between replicas that are cut, and replicas that stand still for a while and go on as if nothing had been.
+//! Tests network partitions between replicas, and replicas that are paused and later resumed.
 
 use std::time::Duration;
 
@@ -23,32 +23,32 @@ fn hub() -> Result<Replicas> {
     Ok(hub)
 }
 
-/// Writes something through the API and something through Git; gives the commit.
-fn write(hub: &Replicas, what: &str) -> Result<String> {
-    hub.fleet.drover(&["cluster", "join-token", "--names", "edge-*", "--reason", what])?;
-    hub.fleet.repo.write("web/web.yaml", &config_map("web", what))?;
-    hub.fleet.repo.commit(what)
+/// Makes one write through the API and one through Git. Returns the commit.
+fn write(hub: &Replicas, value: &str) -> Result<String> {
+    hub.fleet.drover(&["cluster", "join-token", "--names", "edge-*", "--reason", value])?;
+    hub.fleet.repo.write("web/web.yaml", &config_map("web", value))?;
+    hub.fleet.repo.commit(value)
 }
 
-/// Both are accepted, and both clusters get the commit.
-fn goes_on(hub: &Replicas, what: &str) -> Result<()> {
-    hub.fleet.wait_settled(&write(hub, what)?).map(drop)
+/// Checks that both writes are accepted and that both clusters get the commit.
+fn write_and_settle(hub: &Replicas, value: &str) -> Result<()> {
+    hub.fleet.wait_settled(&write(hub, value)?).map(drop)
 }
 
 #[test]
-fn the_larger_part_goes_on_whoever_is_cut_off() -> Result<()> {
+fn majority_continues_when_any_replica_is_isolated() -> Result<()> {
     let hub = hub()?;
     let leader = hub.leader()?;
     let mut written = Vec::new();
     let watcher = Watcher::start(&hub.fleet, "watcher", &["status", "--watch"])?;
     watcher.shows("anything", |_| true)?;
-    // The leader, and then each of the others: the watcher is at one of them.
-    for (round, alone) in [leader, leader % 3 + 1, (leader + 1) % 3 + 1].into_iter().enumerate() {
-        for other in (1..=3).filter(|other| *other != alone) {
-            hub.frail()?.ways.cut(alone, other);
-            hub.frail()?.ways.cut(other, alone);
+    // Isolate the leader and then each follower, so that the watcher's replica is among them.
+    for (round, isolated) in [leader, leader % 3 + 1, (leader + 1) % 3 + 1].into_iter().enumerate() {
+        for other in (1..=3).filter(|other| *other != isolated) {
+            hub.frail()?.ways.cut(isolated, other);
+            hub.frail()?.ways.cut(other, isolated);
         }
-        written.push(format!("without {alone}, round {round}"));
+        written.push(format!("without {isolated}, round {round}"));
         let commit = write(&hub, &written[round])?;
         hub.fleet.wait_settled(&commit)?;
         watcher.shows("the commit", |status| is_settled(status, &commit))?;
@@ -59,46 +59,51 @@ fn the_larger_part_goes_on_whoever_is_cut_off() -> Result<()> {
 }
 
 #[test]
-fn a_way_that_is_cut_in_one_direction_stops_nobody() -> Result<()> {
+fn one_way_partition_does_not_stop_the_hub() -> Result<()> {
     let hub = hub()?;
     let mut written = Vec::new();
     for round in 0..3 {
         let leader = hub.leader()?;
         let (next, last) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-        // The leader is not heard by one of them, does not hear one of them, and two others do not hear each other.
+        // Cut leader to follower, then follower to leader, then one follower to the other.
         let (from, to) = [(leader, next), (next, leader), (next, last)][round];
         hub.frail()?.ways.cut(from, to);
         written.push(format!("{from} does not reach {to}, round {round}"));
-        goes_on(&hub, &written[round])?;
+        write_and_settle(&hub, &written[round])?;
         hub.frail()?.ways.heal();
     }
     hub.nothing_is_lost(&written, &["a", "b"], &[])
 }
 
-/// A spoke takes a refusal for final: it tells people to make another token, and waits long.
+/// A spoke treats a refusal as final: it asks the operator for a new token and backs off for a long time.
 #[tokio::test]
-async fn a_replica_that_is_behind_does_not_call_a_new_token_unknown() -> Result<()> {
+async fn lagging_replica_reports_new_token_as_unavailable() -> Result<()> {
     let hub =
         Replicas::start_frail(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "first"))])?;
-    let (ways, behind) = (&hub.frail()?.ways, if hub.leader()? == 3 { 2 } else { 3 });
+    let (ways, lagging) = (&hub.frail()?.ways, if hub.leader()? == 3 { 2 } else { 3 });
     for other in 1..=3 {
-        ways.cut(other, behind);
-        ways.cut(behind, other);
+        ways.cut(other, lagging);
+        ways.cut(lagging, other);
     }
     let token = JoinToken::parse(hub.fleet.drover(&["cluster", "join-token", "--cluster", "a"])?.trim())?;
-    let address = token.addresses.iter().find(|one| ways.replica(one) == Some(behind)).context("it is not named")?;
+    let address = token
+        .addresses
+        .iter()
+        .find(|address| ways.replica(address) == Some(lagging))
+        .context("the token lacks the lagging replica's address")?;
     let context = serde_json::from_slice(&std::fs::read(hub.fleet.context())?)?;
     let mut client = EnrollClient::new(channel(&context, address, None)?);
     let csr = csr(&KeyPair::generate()?)?.into();
-    let answer = client.join(JoinRequest { token_id: token.id, secret: token.secret, cluster: "a".into(), csr }).await;
-    let told = answer.err().context("it can't know the token")?;
-    ensure!(told.code() == Code::Unavailable && told.message().contains("try again"), "{told}");
+    let response =
+        client.join(JoinRequest { token_id: token.id, secret: token.secret, cluster: "a".into(), csr }).await;
+    let error = response.err().context("the lagging replica accepted a token that it cannot know")?;
+    ensure!(error.code() == Code::Unavailable && error.message().contains("try again"), "{error}");
     Ok(())
 }
 
-/// It stands still in the middle of a publish, and comes back while another one leads.
+/// The leader is paused during a publish and resumed after another replica has taken over.
 #[test]
-fn a_leader_that_was_frozen_finds_another_one() -> Result<()> {
+fn paused_leader_rejoins_after_failover() -> Result<()> {
     let hub = hub()?;
     let mut written = Vec::new();
     for round in 0..tests_tools::quick_or_full(1, 3) {
@@ -109,11 +114,11 @@ fn a_leader_that_was_frozen_finds_another_one() -> Result<()> {
         std::thread::sleep(Duration::from_millis(400 + 300 * round as u64));
         sys::send_signal(hub.pid(leader)?, libc::SIGSTOP)?;
         written.push(format!("{leader} is frozen, round {round}"));
-        // Spokes leave a replica that stands still when a ping stays unanswered, which may take longer than one wait.
-        let went_on = write(&hub, &written[round])
+        // Spokes leave a paused replica only when a ping times out, which may take longer than one wait.
+        let settled = write(&hub, &written[round])
             .and_then(|head| hub.fleet.wait_settled(&head).or_else(|_| hub.fleet.wait_settled(&head)));
         sys::send_signal(hub.pid(leader)?, libc::SIGCONT)?;
-        went_on?;
+        settled?;
         hub.nothing_is_lost(&written, &["a", "b"], &[])?;
     }
     Ok(())

@@ -1,17 +1,17 @@
-//! What a rollout policy says of clusters that fail, and of those that are dark.
+//! Tests the `onFailure` and `offline` settings of a rollout policy.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
 use tests_tools::fleet::wait_for;
 use tests_wire::hub::{Hub, config_map};
 
-/// A bundle for each policy. `b` has a size that no Deployment takes.
+/// One bundle per policy. Cluster `b` has a `size` that is not a valid replica count.
 const POLICIES: [(&str, &str); 3] =
     [("continues", "onFailure: continue"), ("waits", "offline: wait"), ("fails", "offline: fail")];
 const CLUSTERS: [(&str, &str, &str); 4] =
     [("a", "first", "1"), ("b", "first", r#"'"many"'"#), ("c", "first", "1"), ("d", "rest", "1")];
 
-/// Wants a number.
+/// Fails to apply unless `size` is a number.
 pub(super) const SERVER: &str = "apiVersion: apps/v1
 kind: Deployment
 metadata: {name: server}
@@ -25,7 +25,7 @@ spec:
 
 fn declarations() -> String {
     let mut text = String::new();
-    for (name, says) in POLICIES {
+    for (name, setting) in POLICIES {
         text.push_str(&format!(
             "---
 apiVersion: drover.dev/v1alpha1
@@ -33,7 +33,7 @@ kind: RolloutPolicy
 metadata: {{name: {name}}}
 spec:
   waves: [{{name: first, selector: {{matchLabels: {{wave: first}}}}}}, {{name: rest, selector: {{}}}}]
-  {says}
+  {setting}
 ---
 apiVersion: drover.dev/v1alpha1
 kind: Bundle
@@ -66,20 +66,20 @@ pub(super) fn rollout(hub: &Hub, bundle: &str) -> Result<Json> {
     Ok(serde_json::from_str(&hub.fleet.drover(&["rollout", "describe", bundle, "-o", "json"])?)?)
 }
 
-/// Waits until the rollout of a bundle is in a state, with so many clusters that are well.
-pub(super) fn wait(hub: &Hub, bundle: &str, state: &str, well: u64) -> Result<Json> {
+/// Waits until a bundle's rollout has this state and this number of healthy clusters.
+pub(super) fn wait(hub: &Hub, bundle: &str, state: &str, healthy: u64) -> Result<Json> {
     let mut last = Json::Null;
     let waited = wait_for(&format!("{bundle} to be {state}"), || {
-        // There is none before the hub has read the first commit.
+        // No rollout exists until the hub has read the first commit.
         last = rollout(hub, bundle).unwrap_or_default();
-        Ok(last["state"] == state && last["well"] == well)
+        Ok(last["state"] == state && last["well"] == healthy)
     });
     waited.with_context(|| format!("{last:#}"))?;
     Ok(last)
 }
 
 #[test]
-fn a_policy_decides_what_failure_and_silence_count() -> Result<()> {
+fn policy_controls_handling_of_failed_and_offline_clusters() -> Result<()> {
     let mut files = vec![("drover.yaml".to_owned(), declarations())];
     files.extend(POLICIES.map(|(name, _)| (format!("{name}/web.yaml"), config_map("web", "one"))));
     let files: Vec<(&str, &str)> = files.iter().map(|(path, text)| (&**path, &**text)).collect();
@@ -91,7 +91,7 @@ fn a_policy_decides_what_failure_and_silence_count() -> Result<()> {
     hub.fleet.repo.write("continues/server.yaml", SERVER)?;
     let second = hub.fleet.repo.commit("two")?;
 
-    // Silence counts after a minute, which is as long as one wait.
+    // A cluster counts as offline after a minute, which is as long as one wait.
     let fails = wait(&hub, "fails", "failed", 2).or_else(|_| wait(&hub, "fails", "failed", 2))?;
     ensure!(fails["failed_wave"] == "first" && fails["waves"][0]["troubles"][0]["cluster"] == "c", "{fails:#}");
     let waits = wait(&hub, "waits", "running", 2)?;

@@ -1,4 +1,4 @@
-//! A hub that comes back knowing less than its fleet: from a backup, or with what one of its replicas had.
+//! Tests recovery of a hub whose state is older than its spokes': from a backup, or from one surviving replica.
 
 use std::process::Command;
 
@@ -10,21 +10,21 @@ use tests_wire::history::History;
 use tests_wire::hub::{DECLARATIONS, config_map};
 use tests_wire::replicas::Replicas;
 
-/// Clusters of these tests, of which [`DECLARATIONS`] has the first two.
+/// The first two are declared in [`DECLARATIONS`].
 const CLUSTERS: [&str; 20] = [
     "a", "b", "c1", "c2", "c3", "c4", "c5", "c6", "c7", "c8", "c9", "c10", "c11", "c12", "c13", "c14", "c15", "c16",
     "c17", "c18",
 ];
 
-/// The first so many of them, and `web`.
+/// Declares the first `count` clusters and the bundle `web`.
 fn declared(count: usize) -> String {
-    let one =
+    let item =
         |name: &&str| format!("---\napiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {{name: {name}}}\n");
-    DECLARATIONS.to_owned() + &CLUSTERS[2..count].iter().map(one).collect::<String>()
+    DECLARATIONS.to_owned() + &CLUSTERS[2..count].iter().map(item).collect::<String>()
 }
 
-/// So many clusters, and `web` and another bundle in each.
-fn with(count: usize, name: &str) -> String {
+/// Declares the first `count` clusters, `web` and one more bundle.
+fn declared_with(count: usize, name: &str) -> String {
     let (bundle, declared) = ("apiVersion: drover.dev/v1alpha1\nkind: Bundle", declared(count));
     format!(
         "{declared}---\n{bundle}\nmetadata: {{name: {name}}}\nspec:\n  path: {name}\n  namespace: shop\n  targets: \
@@ -32,10 +32,10 @@ fn with(count: usize, name: &str) -> String {
     )
 }
 
-/// The first so many clusters with `web` and `old`, settled.
+/// Starts `count` clusters and waits until they run `web` and `old`.
 fn fleet_of(count: usize) -> Result<Fleet> {
     let mut fleet = Fleet::new()?;
-    fleet.repo.write("drover.yaml", &with(count, "old"))?;
+    fleet.repo.write("drover.yaml", &declared_with(count, "old"))?;
     for (name, value) in [("web", "one"), ("old", "one")] {
         fleet.repo.write(&format!("{name}/{name}.yaml"), &config_map(name, value))?;
     }
@@ -44,26 +44,28 @@ fn fleet_of(count: usize) -> Result<Fleet> {
     for cluster in &CLUSTERS[..count] {
         fleet.join(cluster, Where::Memory)?;
     }
-    let is_there = |status: &Json, cluster: &&str| {
+    let is_deployed = |status: &Json, cluster: &&str| {
         ["web", "old"].iter().all(|name| {
             let bundle = fleet::bundle(status, cluster, &format!("main/{name}"));
-            bundle.is_some_and(|one| one["sync"] == "Applied" && one["health"] == "Healthy")
+            bundle.is_some_and(|item| item["sync"] == "Applied" && item["health"] == "Healthy")
         })
     };
-    fleet.wait("all have both", |status| CLUSTERS[..count].iter().all(|cluster| is_there(status, cluster)))?;
+    fleet.wait("all clusters run both bundles", |status| {
+        CLUSTERS[..count].iter().all(|cluster| is_deployed(status, cluster))
+    })?;
     Ok(fleet)
 }
 
-/// Lets a bundle go from both clusters, once the guard holds it there.
+/// Waits until the guard holds a bundle's deletion in `a` and `b`, then approves it.
 fn approve(fleet: &Fleet, bundle: &str) -> Result<()> {
     let is_held = |status: &Json, cluster| {
-        fleet::bundle(status, cluster, &format!("main/{bundle}")).is_some_and(|one| one["hold"]["kind"] == "guard")
+        fleet::bundle(status, cluster, &format!("main/{bundle}")).is_some_and(|item| item["hold"]["kind"] == "guard")
     };
     fleet.wait(&format!("{bundle} is held"), |status| is_held(status, "a") && is_held(status, "b"))?;
     fleet.drover(&["rollout", "approve", bundle, "--deletions"]).map(drop)
 }
 
-/// Makes the hub of a fleet again from a backup, where its spokes look for it, and starts it.
+/// Restores the hub from a backup at its previous address, and starts it.
 fn restore(fleet: &mut Fleet, backup: &str) -> Result<Json> {
     fleet.kill_hub();
     let (dir, context) = (fleet.hub_dir(), fleet.context());
@@ -73,31 +75,32 @@ fn restore(fleet: &mut Fleet, backup: &str) -> Result<Json> {
     let mut restore = Command::new(program("drover")?);
     restore.args(["hub", "restore", backup, "--advertise", &format!("127.0.0.1:{port}"), "-o", "json", "--dir"]);
     restore.arg(&dir).env("DROVER_CONTEXT", &context);
-    let made = run(restore)?;
+    let restored = run(restore)?;
     std::fs::write(dir.join("port"), port)?;
     fleet.start_hub()?;
-    Ok(serde_json::from_str(&made)?)
+    Ok(serde_json::from_str(&restored)?)
 }
 
-/// Nothing but the fence of the new epoch.
+/// Whether the hub sent only the new epoch's fence.
 fn sent_nothing(cluster: &Json) -> bool {
     cluster["sent_delta_bytes"].as_u64().is_some_and(|bytes| bytes < 400)
 }
 
-fn all_have_said(status: &Json) -> bool {
+fn all_have_reported(status: &Json) -> bool {
     status["recovery"]["uncounted"] == 0
 }
 
-/// Twenty clusters are ahead of the hub. Since the backup `web` became another, `old` went and `extra` came; while the hub was lost, Git went on.
+/// Twenty clusters are ahead of the backup: `web` changed, `old` was removed and `extra` was added. Git also has a
+/// commit that the hub never deployed.
 #[test]
-fn a_hub_comes_back_from_an_older_backup_and_moves_nothing_by_itself() -> Result<()> {
+fn restore_from_old_backup_changes_nothing_until_resumed() -> Result<()> {
     let mut fleet = fleet_of(CLUSTERS.len())?;
     let backup = fleet.dir().join("hub.tar.zst").display().to_string();
     fleet.drover(&["hub", "backup", &backup, "--reason", "friday"])?;
     fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
     fleet.repo.git(&["rm", "-rq", "old"])?;
     fleet.repo.write("extra/extra.yaml", &config_map("extra", "one"))?;
-    fleet.repo.write("drover.yaml", &with(CLUSTERS.len(), "extra"))?;
+    fleet.repo.write("drover.yaml", &declared_with(CLUSTERS.len(), "extra"))?;
     let second = fleet.repo.commit("second")?;
     approve(&fleet, "old")?;
     fleet.wait("old is gone", |status| {
@@ -108,25 +111,25 @@ fn a_hub_comes_back_from_an_older_backup_and_moves_nothing_by_itself() -> Result
     fleet.repo.write("drover.yaml", &declared(CLUSTERS.len()))?;
     let third = fleet.repo.commit("third")?;
 
-    let made = restore(&mut fleet, &backup)?;
-    ensure!(made["clusters"] == CLUSTERS.len(), "{made}");
-    let status = fleet.wait("all have said what they hold", |status| {
-        all_have_said(status) && status["sources"][0]["commit"] == *third
+    let restored = restore(&mut fleet, &backup)?;
+    ensure!(restored["clusters"] == CLUSTERS.len(), "{restored}");
+    let status = fleet.wait("all clusters have reported their assignments", |status| {
+        all_have_reported(status) && status["sources"][0]["commit"] == *third
     })?;
     for cluster in CLUSTERS {
         let kind = |name: &str| {
-            fleet::bundle(&status, cluster, &format!("main/{name}")).map(|one| one["hold"]["kind"].clone())
+            fleet::bundle(&status, cluster, &format!("main/{name}")).map(|item| item["hold"]["kind"].clone())
         };
         ensure!(kind("web") == Some("recovery".into()) && kind("old").is_none(), "{status:#}");
-        ensure!(kind("extra").is_some(), "it is there still: {status:#}");
-        let one = fleet.cluster(cluster)?;
-        ensure!(sent_nothing(&one), "{one}");
+        ensure!(kind("extra").is_some(), "extra must still be installed: {status:#}");
+        let item = fleet.cluster(cluster)?;
+        ensure!(sent_nothing(&item), "{item}");
     }
     let text = fleet.drover(&["status"])?;
     ensure!(text.starts_with("hub: it came back") && text.contains("drover hub resume"), "{text}");
 
     fleet.drover(&["hub", "resume", "--reason", "looked at it"])?;
-    // What nobody wants waits for a word; the rest goes to where Git is.
+    // The undeclared bundle needs approval to be deleted; everything else converges to Git.
     approve(&fleet, "extra")?;
     fleet.wait("extra is gone", |status| {
         fleet::is_settled(status, &third) && fleet::bundle(status, "a", "main/extra").is_none()
@@ -140,27 +143,27 @@ fn a_hub_comes_back_from_an_older_backup_and_moves_nothing_by_itself() -> Result
     Ok(())
 }
 
-/// The backup is the newest: nothing has to be done, but the word of an operator.
+/// The backup is current, so the only step needed is `drover hub resume`.
 #[test]
-fn a_hub_from_a_fresh_backup_sends_nothing() -> Result<()> {
+fn restore_from_current_backup_sends_nothing() -> Result<()> {
     let mut fleet = fleet_of(2)?;
     let backup = fleet.dir().join("hub.tar.zst").display().to_string();
     fleet.drover(&["hub", "backup", &backup])?;
     restore(&mut fleet, &backup)?;
-    fleet.wait("all have said what they hold", all_have_said)?;
+    fleet.wait("all clusters have reported their assignments", all_have_reported)?;
     fleet.drover(&["hub", "resume"])?;
     let head = fleet.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned();
-    fleet.wait("it goes on", |status| status["recovery"].is_null() && fleet::is_settled(status, &head))?;
+    fleet.wait("recovery has ended", |status| status["recovery"].is_null() && fleet::is_settled(status, &head))?;
     for cluster in ["a", "b"] {
-        let one = fleet.cluster(cluster)?;
-        ensure!(sent_nothing(&one), "{one}");
+        let item = fleet.cluster(cluster)?;
+        ensure!(sent_nothing(&item), "{item}");
     }
     let third = "---\napiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {name: c}\n";
-    fleet.repo.write("drover.yaml", &(with(2, "old") + third))?;
+    fleet.repo.write("drover.yaml", &(declared_with(2, "old") + third))?;
     fleet.repo.commit("a third cluster")?;
     fleet.join("c", Where::Memory)?;
-    fleet.wait("a new cluster is there", |status| {
-        fleet::bundle(status, "c", "main/web").is_some_and(|one| one["sync"] == "Applied")
+    fleet.wait("the new cluster runs web", |status| {
+        fleet::bundle(status, "c", "main/web").is_some_and(|item| item["sync"] == "Applied")
     })?;
     let again = fleet.drover(&["hub", "resume"]).unwrap_err().to_string();
     ensure!(again.contains("nothing is held"), "{again}");
@@ -168,7 +171,7 @@ fn a_hub_from_a_fresh_backup_sends_nothing() -> Result<()> {
 }
 
 #[test]
-fn a_backup_is_for_administrators_and_is_written_down() -> Result<()> {
+fn backup_requires_admin_and_is_audited() -> Result<()> {
     let fleet = fleet_of(2)?;
     let (context, file) = (fleet.dir().join("eve.json"), fleet.dir().join("stolen"));
     let mut operator = Command::new(program("drover-hub")?);
@@ -184,8 +187,8 @@ fn a_backup_is_for_administrators_and_is_written_down() -> Result<()> {
     fleet.drover(&["hub", "backup", &file.display().to_string(), "--reason", "friday"])?;
     let audit: Json = serde_json::from_str(&fleet.drover(&["get", "audit", "-o", "json"])?)?;
     let lines = audit["audit"].as_array().context("no audit")?;
-    ensure!(lines.iter().any(|one| one["why"] == "friday" && one["who"] == "admin"), "{audit:#}");
-    // Half of it makes no hub.
+    ensure!(lines.iter().any(|item| item["why"] == "friday" && item["who"] == "admin"), "{audit:#}");
+    // A truncated backup is rejected.
     let whole = std::fs::read(&file)?;
     std::fs::write(&file, &whole[..whole.len() / 2])?;
     let mut restore = Command::new(program("drover")?);
@@ -197,7 +200,7 @@ fn a_backup_is_for_administrators_and_is_written_down() -> Result<()> {
 }
 
 #[test]
-fn one_replica_of_three_goes_on_alone() -> Result<()> {
+fn recovers_from_one_replica_of_three() -> Result<()> {
     let mut hub = Replicas::start(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])?;
     hub.fleet.join("a", Where::Memory)?;
     let first = hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned();
@@ -209,15 +212,18 @@ fn one_replica_of_three_goes_on_alone() -> Result<()> {
     recover.args(["recover", "--dir"]).arg(hub.dir(1));
     run(recover)?;
     hub.begin(1)?;
-    hub.wait_for("it is the only one", |all| all.len() == 1 && all.iter().all(|one| one["role"] == "leader"))?;
-    hub.fleet.wait("the cluster has said what it holds", all_have_said)?;
+    hub.wait_for("the recovered replica is the only member", |items| {
+        items.len() == 1 && items.iter().all(|item| item["role"] == "leader")
+    })?;
+    hub.fleet.wait("the cluster has reported its assignments", all_have_reported)?;
     hub.fleet.drover(&["hub", "resume"])?;
     hub.fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
     let second = hub.fleet.repo.commit("second")?;
     hub.fleet.wait_settled(&second)?;
-    // One of those that were lost comes back, and hears that it is out.
+    // One of the lost replicas restarts and learns that it was removed.
     hub.begin(2)?;
-    fleet::wait_for("it ends", || Ok(!hub.runs(2)?))?;
+    fleet::wait_for("the removed replica exits", || Ok(!hub.runs(2)?))?;
     hub.join(4)?;
-    hub.wait_for("a new one votes", |all| all.len() == 2 && all.iter().all(|one| one["role"] != "learner")).map(drop)
+    hub.wait_for("a new replica votes", |items| items.len() == 2 && items.iter().all(|item| item["role"] != "learner"))
+        .map(drop)
 }

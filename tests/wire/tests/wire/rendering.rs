@@ -1,4 +1,4 @@
-//! Charts and kustomizations through the real programs: hub, Helm, Kustomize, spoke.
+//! Tests charts and kustomizations end to end, with a real hub, Helm, Kustomize and spoke.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
@@ -40,34 +40,34 @@ fn variant(status: &Json, name: &str) -> Result<String> {
     Ok(bundle["variant"].as_str().context("no variant")?.to_owned())
 }
 
-/// A fleet of one cluster that runs what a chart and a kustomization make, and its commit.
+/// Starts one cluster that runs a chart and a kustomization. Also returns the commit.
 fn started() -> Result<(Fleet, String)> {
     let mut fleet = Fleet::new()?;
     fleet.use_renderers()?;
     for (path, text) in FILES {
         fleet.repo.write(path, text)?;
     }
-    let first = fleet.repo.commit("the first")?;
+    let first = fleet.repo.commit("initial commit")?;
     fleet.start_hub()?;
     fleet.join("a", Where::Memory)?;
     fleet.wait_settled(&first)?;
     Ok((fleet, first))
 }
 
-/// What `explain` says was noted while the chart was rendered.
+/// The chart's rendering notes, from `drover explain`.
 fn notes(fleet: &Fleet) -> Result<Json> {
     let explained: Json = serde_json::from_str(&fleet.drover(&["explain", "a", "chart", "-o", "json"])?)?;
     Ok(explained["bundles"][0]["notes"].clone())
 }
 
 #[test]
-fn charts_and_kustomizations_reach_a_cluster() -> Result<()> {
+fn deploys_charts_and_kustomizations() -> Result<()> {
     let (mut fleet, first) = started()?;
     let before = fleet.status()?;
     let noted = notes(&fleet)?;
     ensure!(noted[0]["file"] == "chart/templates/tests/ping.yaml", "{noted}");
     ensure!(noted[0]["message"].as_str().is_some_and(|message| message.starts_with("Pod ping is left out")), "{noted}");
-    // What was rendered before is not rendered again, and its notes are told all the same.
+    // A cached rendering keeps its notes after a restart.
     fleet.kill_hub();
     fleet.start_hub()?;
     fleet.wait_settled(&first)?;
@@ -76,26 +76,26 @@ fn charts_and_kustomizations_reach_a_cluster() -> Result<()> {
     fleet.repo.write("chart/values.yaml", "colour: red\n")?;
     let second = fleet.repo.commit("another colour")?;
     let after = fleet.wait_settled(&second)?;
-    ensure!(variant(&before, "chart")? != variant(&after, "chart")?, "other values are another content");
-    ensure!(variant(&before, "overlay")? == variant(&after, "overlay")?, "the other bundle is what it was");
+    ensure!(variant(&before, "chart")? != variant(&after, "chart")?, "new values must change the variant");
+    ensure!(variant(&before, "overlay")? == variant(&after, "overlay")?, "the other bundle must be unchanged");
 
     fleet.repo.write("chart/templates/config.yaml", "a: 1\nb: {{ .Values.no.such.value }}\n")?;
     let third = fleet.repo.commit("a template that fails")?;
     let status = fleet.wait("the defect is shown", |status| {
         let source = &status["sources"][0];
-        source["commit"] == third.as_str() && source["defects"].as_array().is_some_and(|all| !all.is_empty())
+        source["commit"] == third.as_str() && source["defects"].as_array().is_some_and(|items| !items.is_empty())
     })?;
     let defect = &status["sources"][0]["defects"][0];
     ensure!(defect["file"] == "chart/templates/config.yaml" && defect["line"] == 2, "{defect}");
     ensure!(variant(&status, "chart")? == variant(&after, "chart")?, "the last good content stays");
     let log = fleet.hub_log();
-    ensure!(!log.contains("helm and kustomize can"), "the sandbox is closed: {log}");
+    ensure!(!log.contains("helm and kustomize can"), "the sandbox must be enforced: {log}");
     Ok(())
 }
 
-/// What lies with the machine is no defect for good, and nobody has to push for it.
+/// A defect caused by the hub's host is retried without a new commit.
 #[test]
-fn what_waits_for_a_program_is_rendered_once_it_is_there() -> Result<()> {
+fn renders_chart_once_helm_is_installed() -> Result<()> {
     let mut fleet = Fleet::new()?;
     let helm = fleet.dir().join("helm");
     fleet.use_helm(&helm);
@@ -111,30 +111,31 @@ fn what_waits_for_a_program_is_rendered_once_it_is_there() -> Result<()> {
     fleet.start_hub()?;
     fleet.join("a", Where::Memory)?;
     let status = fleet.wait("the defect is shown", |status| {
-        status["sources"][0]["defects"].as_array().is_some_and(|all| !all.is_empty())
+        status["sources"][0]["defects"].as_array().is_some_and(|items| !items.is_empty())
     })?;
     let defects = &status["sources"][0]["defects"];
     ensure!(defects[0]["message"].as_str().is_some_and(|message| message.starts_with("needs helm: ")), "{defects}");
     std::os::unix::fs::symlink(tools::program(Program::Helm)?, &helm)?;
-    let is_there = |status: &Json| bundle(status, "a", "main/chart").is_some() && is_settled(status, &commit);
-    let settled = fleet.wait("the chart is there", is_there)?;
+    let is_deployed = |status: &Json| bundle(status, "a", "main/chart").is_some() && is_settled(status, &commit);
+    let settled = fleet.wait("the chart is deployed", is_deployed)?;
     ensure!(settled["sources"][0]["defects"].as_array().is_none_or(Vec::is_empty), "{}", settled["sources"]);
     Ok(())
 }
 
-/// It ends at its limit of a minute, and nobody else waits that long.
+/// The chart times out after a minute, and other bundles do not wait for it.
 #[test]
-fn a_chart_that_loops_holds_up_no_other_bundle() -> Result<()> {
+fn looping_chart_does_not_block_other_bundles() -> Result<()> {
     let (fleet, _) = started()?;
     let before = fleet.status()?;
-    let at = |status: &Json, name: &str, commit: &str| {
+    let is_at_commit = |status: &Json, name: &str, commit: &str| {
         bundle(status, "a", &format!("main/{name}")).is_some_and(|bundle| bundle["commit"] == commit)
     };
     let is_late = |status: &Json| {
         let defects = status["sources"][0]["defects"].as_array().cloned().unwrap_or_default();
-        let says = |text: &Json| text.as_str().is_some_and(|text| text.starts_with("is still being rendered"));
+        let is_still_rendering =
+            |text: &Json| text.as_str().is_some_and(|text| text.starts_with("is still being rendered"));
         let hold = &bundle(status, "a", "main/chart").unwrap_or(&Json::Null)["hold"];
-        matches!(&defects[..], [defect] if says(&defect["message"]) && defect["line"] == 5 && !hold.is_null())
+        matches!(&defects[..], [defect] if is_still_rendering(&defect["message"]) && defect["line"] == 5 && !hold.is_null())
     };
 
     fleet
@@ -142,31 +143,34 @@ fn a_chart_that_loops_holds_up_no_other_bundle() -> Result<()> {
         .write("chart/templates/loop.yaml", "{{ range until 99999 }}{{ range until 99999 }}{{ end }}{{ end }}")?;
     fleet.repo.write("base/config.yaml", &FILES[7].1.replace("b}", "c}"))?;
     let second = fleet.repo.commit("a chart that loops, and another bundle")?;
-    let status = fleet.wait("the other bundle goes on", |status| at(status, "overlay", &second) && is_late(status))?;
-    ensure!(variant(&status, "chart")? == variant(&before, "chart")?, "its clusters keep what they have");
+    let status = fleet
+        .wait("the other bundle is updated", |status| is_at_commit(status, "overlay", &second) && is_late(status))?;
+    ensure!(variant(&status, "chart")? == variant(&before, "chart")?, "the chart must keep its previous variant");
     fleet.repo.write("base/config.yaml", &FILES[7].1.replace("b}", "d}"))?;
     let third = fleet.repo.commit("the other bundle again")?;
-    fleet.wait("the other bundle goes on again", |status| at(status, "overlay", &third) && is_late(status))?;
+    fleet.wait("the other bundle is updated again", |status| {
+        is_at_commit(status, "overlay", &third) && is_late(status)
+    })?;
     fleet.repo.write("chart/templates/loop.yaml", "")?;
     let fourth = fleet.repo.commit("no loop")?;
     fleet.wait_settled(&fourth)?;
     Ok(())
 }
 
-/// No commit comes, and no program is another one.
+/// The retry needs neither a new commit nor a changed tool.
 #[test]
-fn what_failed_with_the_machine_is_rendered_once_the_machine_does() -> Result<()> {
+fn retries_rendering_after_a_host_error() -> Result<()> {
     let (fleet, _) = started()?;
-    let room = fleet.hub_dir().join("renderings");
-    std::fs::remove_dir_all(&room)?;
-    std::fs::write(&room, "")?;
+    let scratch_dir = fleet.hub_dir().join("renderings");
+    std::fs::remove_dir_all(&scratch_dir)?;
+    std::fs::write(&scratch_dir, "")?;
     fleet.repo.write("chart/values.yaml", "colour: red\n")?;
     let second = fleet.repo.commit("another colour")?;
     fleet.wait("the defect is shown", |status| {
         let defects = status["sources"][0]["defects"].as_array().cloned().unwrap_or_default();
         defects.iter().any(|defect| defect["message"].as_str().is_some_and(|text| text.contains("cannot be")))
     })?;
-    std::fs::remove_file(&room)?;
+    std::fs::remove_file(&scratch_dir)?;
     fleet.wait_settled(&second)?;
     Ok(())
 }

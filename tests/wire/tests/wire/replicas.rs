@@ -1,4 +1,4 @@
-//! A hub of three replicas: any one may die, and whoever is no replica of it hears so.
+//! Tests a replicated hub: failover, catch-up, membership changes and replica tokens.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use tests_wire::hook;
 use tests_wire::hub::{DECLARATIONS, config_map};
 use tests_wire::replicas::Replicas;
 
-use crate::hooks::{SECRET, private};
+use crate::hooks::{SECRET, write_private_file};
 
 fn hub() -> Result<Replicas> {
     Replicas::start(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])
@@ -21,34 +21,35 @@ fn commit(hub: &Replicas, value: &str) -> Result<String> {
     hub.fleet.repo.commit(value)
 }
 
-/// Each replica dies once, while it leads or not; nothing that was answered is lost, and every commit arrives.
+/// Kills a leader or follower in each round. No acknowledged write is lost, and every commit is deployed.
 #[test]
-fn any_replica_may_die() -> Result<()> {
+fn survives_the_loss_of_any_replica() -> Result<()> {
     let mut hub = hub()?;
     hub.fleet.join_all(&["a", "b"])?;
-    let (mut made, mut written) = (BTreeSet::new(), Vec::new());
+    let (mut tokens, mut written) = (BTreeSet::new(), Vec::new());
     for round in 0..3 {
-        let dies = if round == 1 { hub.leader()? % 3 + 1 } else { hub.leader()? };
-        hub.kill(dies);
-        // Asked for while nobody may lead: answered once, and then it is there.
+        let killed = if round == 1 { hub.leader()? % 3 + 1 } else { hub.leader()? };
+        hub.kill(killed);
+        // Sent while there may be no leader. It must be acknowledged and stored exactly once.
         written.push(format!("r{round}"));
         let token = hub.fleet.drover(&["cluster", "join-token", "--names", "edge-*", "--reason", &written[round]])?;
-        ensure!(made.insert(token), "another token each time");
+        ensure!(tokens.insert(token), "each token must be unique");
         let head = commit(&hub, &format!("round {round}"))?;
         hub.fleet.wait_settled(&head)?;
-        hub.begin(dies)?;
-        hub.wait_for("all are there again", |all| all.iter().all(|one| one["answers"] == true))?;
+        hub.begin(killed)?;
+        hub.wait_for("all replicas respond again", |replicas| replicas.iter().all(|item| item["answers"] == true))?;
     }
     hub.nothing_is_lost(&written, &["a", "b"], &[])
 }
 
-/// Whoever published it has died, too, and nobody asks for it: two of three would have the only copies for good.
+/// The publishing leader has restarted and no spoke requests the bodies. Without a background fetch, only two replicas
+/// would ever have them.
 #[test]
-fn what_a_replica_missed_it_fetches() -> Result<()> {
+fn restarted_replica_fetches_missing_bodies() -> Result<()> {
     let mut hub = hub()?;
     let leader = hub.leader()?;
-    let away = leader % 3 + 1;
-    hub.kill(away);
+    let offline = leader % 3 + 1;
+    hub.kill(offline);
     let head = commit(&hub, "missed")?;
     hub.fleet.wait("the commit is published", |status| status["sources"][0]["commit"] == *head)?;
     hub.kill(leader);
@@ -56,31 +57,34 @@ fn what_a_replica_missed_it_fetches() -> Result<()> {
     hub.leader()?;
     let fetched = |hub: &Replicas| hub.logs().matches("fetched bodies from other replicas").count();
     let before = fetched(&hub);
-    hub.begin(away)?;
+    hub.begin(offline)?;
     let deadline = std::time::Instant::now() + tests_tools::fleet::WAIT;
     while fetched(&hub) == before {
-        ensure!(std::time::Instant::now() < deadline, "it does not fetch what it missed");
+        ensure!(std::time::Instant::now() < deadline, "the replica did not fetch the missing bodies");
         std::thread::sleep(std::time::Duration::from_millis(200));
     }
     Ok(())
 }
 
 #[test]
-fn a_replica_that_was_removed_ends_and_another_takes_its_place() -> Result<()> {
+fn removed_replica_exits_and_can_be_replaced() -> Result<()> {
     let mut hub = hub()?;
-    let gone = hub.leader()? % 3 + 1;
-    let port = std::fs::read_to_string(hub.dir(gone).join("port"))?;
-    let has_port = |one: &&Json| one["address"].as_str().is_some_and(|address| address.ends_with(&format!(":{port}")));
-    let id = hub.members()?.iter().find(has_port).and_then(|one| one["replica"].as_str().map(str::to_owned));
+    let removed = hub.leader()? % 3 + 1;
+    let port = std::fs::read_to_string(hub.dir(removed).join("port"))?;
+    let has_port =
+        |item: &&Json| item["address"].as_str().is_some_and(|address| address.ends_with(&format!(":{port}")));
+    let id = hub.members()?.iter().find(has_port).and_then(|item| item["replica"].as_str().map(str::to_owned));
     hub.fleet.drover(&["hub", "remove", &id.unwrap_or_default()])?;
-    hub.wait_for("two are left", |all| all.len() == 2)?;
+    hub.wait_for("two replicas remain", |replicas| replicas.len() == 2)?;
     let deadline = std::time::Instant::now() + tests_tools::fleet::WAIT;
-    while hub.runs(gone)? {
-        ensure!(std::time::Instant::now() < deadline, "it goes on although it was removed");
+    while hub.runs(removed)? {
+        ensure!(std::time::Instant::now() < deadline, "the removed replica is still running");
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
     hub.join(4)?;
-    hub.wait_for("the new one votes", |all| all.len() == 3 && all.iter().all(|one| one["role"] != "learner"))?;
+    hub.wait_for("the new replica votes", |replicas| {
+        replicas.len() == 3 && replicas.iter().all(|item| item["role"] != "learner")
+    })?;
     hub.name_all()?;
     let head = commit(&hub, "two")?;
     hub.fleet.join("a", Where::Memory)?;
@@ -88,41 +92,41 @@ fn a_replica_that_was_removed_ends_and_another_takes_its_place() -> Result<()> {
 }
 
 #[test]
-fn a_webhook_may_reach_any_replica() -> Result<()> {
+fn follower_accepts_webhooks() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let secret = private(dir.path(), "secret", SECRET)?;
-    // Polled once a day: what is seen in time a webhook showed.
+    let secret = write_private_file(dir.path(), "secret", SECRET)?;
+    // The hub polls once a day, so only a webhook can make it fetch during the test.
     let args = ["--poll", "1d", "--hooks", "127.0.0.1:0", "--hook-secret-file", &secret];
     let mut hub =
         Replicas::start_with(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))], &args)?;
-    // The first one led, and comes back as a follower.
+    // Replica 1 was the leader, and restarts as a follower.
     hub.kill(1);
     hub.leader()?;
     hub.begin(1)?;
-    hub.wait_for("all are there again", |all| all.iter().all(|one| one["answers"] == true))?;
+    hub.wait_for("all replicas respond again", |replicas| replicas.iter().all(|item| item["answers"] == true))?;
     let head = commit(&hub, "two")?;
     let body = hook::push(&hub.fleet.repo.dir().display().to_string(), "main");
     let to = hub.fleet.hooks()?.trim_start_matches("http://").parse()?;
     let send =
         |secret| hook::post(&mut hook::connect(to)?, "/hooks/github", &hook::signed(secret, "push", &body), &body);
-    let (status, answer) = send("a guess")?;
-    ensure!((status, &answer["outcome"]) == (401, &"refused".into()), "{status} {answer}");
-    let (status, answer) = send(SECRET)?;
-    ensure!((status, &answer["outcome"]) == (202, &"poked".into()), "{status} {answer}");
-    ensure!(answer["sources"] == serde_json::json!(["main"]), "{answer}");
+    let (status, response) = send("a guess")?;
+    ensure!((status, &response["outcome"]) == (401, &"refused".into()), "{status} {response}");
+    let (status, response) = send(SECRET)?;
+    ensure!((status, &response["outcome"]) == (202, &"poked".into()), "{status} {response}");
+    ensure!(response["sources"] == serde_json::json!(["main"]), "{response}");
     hub.fleet.wait("the commit is seen", |status| status["sources"][0]["commit"] == *head).map(drop)
 }
 
 #[test]
-fn a_replica_token_is_good_for_one_replica() -> Result<()> {
+fn replica_token_is_single_use() -> Result<()> {
     let mut hub = Replicas::start(1, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])?;
     let token = hub.fleet.drover(&["hub", "add"])?;
     hub.join_with(2, token.trim())?;
     let again = hub.join_with(3, token.trim()).unwrap_err().to_string();
     ensure!(again.contains("was used"), "{again}");
-    let elsewhere = Replicas::start(1, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])?;
-    let other = elsewhere.fleet.drover(&["hub", "add"])?;
-    ensure!(other != token, "another hub has other tokens");
+    let other_hub = Replicas::start(1, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])?;
+    let other = other_hub.fleet.drover(&["hub", "add"])?;
+    ensure!(other != token, "different hubs must issue different tokens");
     let refused = hub.join_with(4, &token.trim()[..40]).unwrap_err().to_string();
     ensure!(refused.contains("no replica token"), "{refused}");
     Ok(())
@@ -145,10 +149,10 @@ fn generated_passwords_survive_a_leader_change() -> Result<()> {
         hub.fleet.repo.write("web/values.yaml", values)?;
         let head = hub.fleet.repo.commit(values)?;
         let status = hub.fleet.wait("both clusters run the commit", |status| {
-            let is_current = |one: &Json| one["commit"] == *head && one["health"] == "Healthy";
+            let is_current = |item: &Json| item["commit"] == *head && item["health"] == "Healthy";
             ["a", "b"].iter().all(|cluster| bundle(status, cluster, "main/web").is_some_and(is_current))
         })?;
-        Ok(["a", "b"].map(|cluster| bundle(&status, cluster, "main/web").map(|one| one["variant"].clone())))
+        Ok(["a", "b"].map(|cluster| bundle(&status, cluster, "main/web").map(|item| item["variant"].clone())))
     };
     let before = deploy(&hub, "unused: 1")?;
     ensure!(before[0] != before[1], "both clusters have the same password");

@@ -1,4 +1,4 @@
-//! What general tools need: reflection for those with an operator's certificate, health for all.
+//! Tests the standard gRPC services: reflection for operators, and health checks for everyone.
 
 use anyhow::{Context as _, Result};
 use tests_wire::hub::{Credentials, Hub};
@@ -13,45 +13,49 @@ use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
 const SERVICES: [&str; 3] = ["drover.control.v1.Control", "drover.enroll.v1.Enroll", "drover.sync.v1.Sync"];
 
-async fn reflect(hub: &Hub, credentials: Option<&Credentials>, ask: MessageRequest) -> Result<MessageResponse, Status> {
+async fn reflect(
+    hub: &Hub,
+    credentials: Option<&Credentials>,
+    request: MessageRequest,
+) -> Result<MessageResponse, Status> {
     let mut client = ServerReflectionClient::new(hub.channel(credentials).unwrap());
-    let ask = ServerReflectionRequest { host: String::new(), message_request: Some(ask) };
-    let mut answers = client.server_reflection_info(tokio_stream::once(ask)).await?.into_inner();
-    let answer = answers.message().await?.ok_or_else(|| Status::internal("no answer"))?;
-    answer.message_response.ok_or_else(|| Status::internal("an empty answer"))
+    let request = ServerReflectionRequest { host: String::new(), message_request: Some(request) };
+    let mut responses = client.server_reflection_info(tokio_stream::once(request)).await?.into_inner();
+    let response = responses.message().await?.ok_or_else(|| Status::internal("no response"))?;
+    response.message_response.ok_or_else(|| Status::internal("empty response"))
 }
 
 #[tokio::test]
-async fn reflection_answers_operators_alone() -> Result<()> {
+async fn reflection_requires_an_operator_certificate() -> Result<()> {
     let hub = Hub::start()?;
     let list = || MessageRequest::ListServices(String::new());
     let MessageResponse::ListServicesResponse(services) = reflect(&hub, Some(&hub.admin()), list()).await? else {
-        panic!("another answer");
+        panic!("unexpected response type");
     };
     let names: Vec<&str> = services.service.iter().map(|service| service.name.as_str()).collect();
     for service in SERVICES {
         assert!(names.contains(&service), "{service} in {names:?}");
-        // As grpcurl asks before it calls.
-        let ask = MessageRequest::FileContainingSymbol(service.into());
-        let answer = reflect(&hub, Some(&hub.admin()), ask).await?;
-        assert!(matches!(answer, MessageResponse::FileDescriptorResponse(_)), "{service}");
+        // grpcurl sends this request before each call.
+        let request = MessageRequest::FileContainingSymbol(service.into());
+        let response = reflect(&hub, Some(&hub.admin()), request).await?;
+        assert!(matches!(response, MessageResponse::FileDescriptorResponse(_)), "{service}");
     }
     let spoke = Spoke::join(&hub, "a").await?;
-    let refused = |answer: Result<MessageResponse, Status>| answer.err().map(|status| status.code());
+    let refused = |response: Result<MessageResponse, Status>| response.err().map(|status| status.code());
     assert_eq!(refused(reflect(&hub, None, list()).await), Some(Code::Unauthenticated));
     assert_eq!(refused(reflect(&hub, Some(&spoke.credentials()), list()).await), Some(Code::PermissionDenied));
     Ok(())
 }
 
 #[tokio::test]
-async fn health_says_serving_for_each_service() -> Result<()> {
+async fn health_reports_serving_for_each_service() -> Result<()> {
     let hub = Hub::start()?;
     for credentials in [Some(hub.admin()), None] {
         let mut client = HealthClient::new(hub.channel(credentials.as_ref())?);
         for service in SERVICES.into_iter().chain([""]) {
-            let ask = HealthCheckRequest { service: service.into() };
-            let answer = client.check(ask).await.with_context(|| format!("health of {service:?}"))?;
-            assert_eq!(answer.into_inner().status, 1, "{service:?} serves");
+            let request = HealthCheckRequest { service: service.into() };
+            let response = client.check(request).await.with_context(|| format!("health of {service:?}"))?;
+            assert_eq!(response.into_inner().status, 1, "{service:?} serves");
         }
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! A spoke that stops reading costs a bounded amount of memory, delays nobody, and gets the newest state in the end.
+//! Tests that a spoke that stops reading uses bounded hub memory, delays no other spoke, and later gets the newest
+//! state.
 
 use std::time::{Duration, Instant};
 
@@ -8,16 +9,16 @@ use tests_wire::hub::{DECLARATIONS, Hub};
 use tests_wire::procfs;
 use tests_wire::spoke::{Spoke, Stream};
 
-/// Commits that pass while the slow spoke reads nothing.
+/// Commits made while the slow spoke is not reading.
 const COMMITS: usize = 100;
-/// Commits between two looks at the fast spoke: a hub looks at Git once a second and takes the newest.
-const COMMITS_A_ROUND: usize = 10;
-/// How long a commit may take to reach the fast spoke: the hub's second, and a slow machine.
+/// Commits between checks of the fast spoke. The hub polls Git once a second and takes only the newest commit.
+const COMMITS_PER_ROUND: usize = 10;
+/// Time for a commit to reach the fast spoke: the poll interval plus an allowance for a slow machine.
 const LATENCY_MAX: Duration = Duration::from_secs(8);
-/// What 100 commits may add to the hub's memory for reasons of their own: caches of rendered bodies and parts, Git.
+/// Memory that 100 commits may add regardless of the slow spoke: body and part caches, and Git.
 const GROWTH_BYTES_MAX: u64 = 96 * 1024 * 1024;
 
-/// A ConfigMap of 60 KB that no compression makes much smaller, and that shares nothing with the one before.
+/// A 60 KB ConfigMap that compresses poorly and differs completely between rounds.
 fn body(round: usize) -> String {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(round as u64 + 1) | 1;
     let mut text = String::from("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\ndata:\n");
@@ -33,38 +34,38 @@ fn body(round: usize) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_spoke_that_stops_reading_costs_little_and_gets_the_newest_in_the_end() -> Result<()> {
+async fn stalled_spoke_uses_bounded_memory_and_catches_up() -> Result<()> {
     let hub = Hub::start_with(&[("drover.yaml", DECLARATIONS), ("web/web.yaml", &body(0))])?;
     let (mut slow, mut fast) = (Spoke::join(&hub, "a").await?, Spoke::join(&hub, "b").await?);
     let mut stalled: Stream = slow.connect(&hub).await?;
     let mut stream = fast.connect(&hub).await?;
     slow.follow(&mut stalled, |spoke| spoke.holds("round-0-")).await?;
     fast.follow(&mut stream, |spoke| spoke.holds("round-0-")).await?;
-    let (deltas, given) = (slow.deltas, hub.cluster("a").await?.sent_delta_bytes);
+    let (deltas, sent_before) = (slow.deltas, hub.cluster("a").await?.sent_delta_bytes);
     let before = procfs::rss_bytes(hub.pid()?)?;
 
-    // From here on nobody polls `stalled`.
+    // `stalled` is not polled from here on.
     let mut slowest = Duration::ZERO;
     for commit in 1..=COMMITS {
         hub.commit("web/web.yaml", &body(commit))?;
-        if commit % COMMITS_A_ROUND == 0 {
-            let begun = Instant::now();
+        if commit % COMMITS_PER_ROUND == 0 {
+            let started = Instant::now();
             fast.follow(&mut stream, |spoke| spoke.holds(&format!("round-{commit}-"))).await?;
-            slowest = slowest.max(begun.elapsed());
+            slowest = slowest.max(started.elapsed());
         }
     }
     let growth = procfs::rss_bytes(hub.pid()?)?.saturating_sub(before);
     assert!(growth < GROWTH_BYTES_MAX, "the hub grew by {growth} bytes");
     assert!(slowest < LATENCY_MAX, "the fast spoke had to wait for {slowest:?}");
-    // What is on its way to the slow one is what the windows of its connection take, and a send buffer.
+    // Unread data is limited to the connection's flow-control windows plus the send buffer.
     let window = u64::from(limits::SYNC_WINDOW_BYTES);
-    let room = 2 * window + 4 * limits::SYNC_SEND_BUFFER_BYTES as u64;
-    let waiting = hub.cluster("a").await?.sent_delta_bytes - given;
-    assert!(waiting > 0 && waiting <= room, "{waiting} bytes wait for a spoke that reads nothing");
-    assert!(hub.cluster("a").await?.connected, "it stands, since its transport answers pings");
+    let limit = 2 * window + 4 * limits::SYNC_SEND_BUFFER_BYTES as u64;
+    let waiting = hub.cluster("a").await?.sent_delta_bytes - sent_before;
+    assert!(waiting > 0 && waiting <= limit, "{waiting} bytes are queued for the stalled spoke");
+    assert!(hub.cluster("a").await?.connected, "the spoke must stay connected while it answers pings");
 
     slow.follow(&mut stalled, |spoke| spoke.holds(&format!("round-{COMMITS}-"))).await?;
     let more = slow.deltas - deltas;
-    assert!(more <= 2, "{more} deltas where the one under way and the newest state are due");
+    assert!(more <= 2, "received {more} deltas; expected only the one in flight and the newest state");
     Ok(())
 }

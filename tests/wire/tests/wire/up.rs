@@ -1,4 +1,4 @@
-//! `drover up` as somebody runs it: what it prints, how it ends, and that nothing outlives it.
+//! Tests `drover up`: its events, its exit codes, and that it leaves no processes behind.
 
 use std::path::Path;
 
@@ -7,9 +7,9 @@ use serde_json::Value as Json;
 use tests_wire::hub::config_map;
 use tests_wire::up::{Place, Up, wait_gone};
 
-/// Two clusters are declared.
+/// Declares two clusters.
 const DECLARED: &str = tests_wire::hub::DECLARATIONS;
-/// None is.
+/// Declares no clusters.
 const NONE_DECLARED: &str = "\
 apiVersion: drover.dev/v1alpha1
 kind: Bundle
@@ -20,7 +20,7 @@ spec:
   targets: [{name: local, selector: {matchLabels: {drover.dev/local: \"true\"}}}]
 ";
 
-fn place(declarations: &str) -> Result<Place> {
+fn workspace(declarations: &str) -> Result<Place> {
     Place::new(&[("drover.yaml", declarations), ("web/web.yaml", &config_map("web", "one"))])
 }
 
@@ -29,34 +29,34 @@ fn settled(up: &mut Up) -> Result<()> {
 }
 
 #[test]
-fn killed_it_leaves_no_orphan() -> Result<()> {
-    let mut place = place(DECLARED)?;
-    let mut up = place.up(&[])?;
+fn sigkill_leaves_no_orphans() -> Result<()> {
+    let mut workspace = workspace(DECLARED)?;
+    let mut up = workspace.up(&[])?;
     settled(&mut up)?;
     let processes = up.processes()?;
-    ensure!(processes.len() >= 4, "itself, a hub and two spokes: {processes:?}");
+    ensure!(processes.len() >= 4, "expected drover up, a hub and two spokes: {processes:?}");
     up.kill()?;
     wait_gone(&processes)
 }
 
 #[test]
-fn killed_before_it_is_ready_it_leaves_no_orphan() -> Result<()> {
-    let mut place = place(DECLARED)?;
-    let mut up = place.up(&[])?;
+fn sigkill_during_startup_leaves_no_orphans() -> Result<()> {
+    let mut workspace = workspace(DECLARED)?;
+    let mut up = workspace.up(&[])?;
     up.wait("a spoke started", |event| event["kind"] == "cluster_started")?;
     let processes = up.processes()?;
     up.kill()?;
     wait_gone(&processes)?;
-    // What it left behind is no obstacle to the next.
-    let mut up = place.up(&["--until-settled", "300s"])?;
+    // Leftover files do not prevent the next run.
+    let mut up = workspace.up(&["--until-settled", "300s"])?;
     ensure!(up.wait_end()?.code() == Some(0), "{}", up.told());
     Ok(())
 }
 
 #[test]
-fn ctrl_c_ends_all_that_it_started() -> Result<()> {
-    let mut place = place(DECLARED)?;
-    let mut up = place.up(&[])?;
+fn ctrl_c_stops_all_child_processes() -> Result<()> {
+    let mut workspace = workspace(DECLARED)?;
+    let mut up = workspace.up(&[])?;
     settled(&mut up)?;
     let processes = up.processes()?;
     up.interrupt()?;
@@ -68,50 +68,50 @@ fn ctrl_c_ends_all_that_it_started() -> Result<()> {
 }
 
 #[test]
-fn a_spoke_answers_how_a_bundle_is_live() -> Result<()> {
-    let mut place = place(DECLARED)?;
-    let mut up = place.up(&[])?;
+fn diff_compares_a_bundle_with_live_objects() -> Result<()> {
+    let mut workspace = workspace(DECLARED)?;
+    let mut up = workspace.up(&[])?;
     settled(&mut up)?;
-    let known = place.drover(&["get", "clusters", "-o", "json"])?;
+    let known = workspace.drover(&["get", "clusters", "-o", "json"])?;
     let cluster = known["clusters"][0]["cluster"].as_str().context("no cluster")?.to_owned();
-    let diff = place.drover(&["diff", &cluster, "web", "-o", "json"])?;
+    let diff = workspace.drover(&["diff", &cluster, "web", "-o", "json"])?;
     ensure!(diff["objects"].as_array().is_some_and(Vec::is_empty), "{diff}");
     ensure!(diff["same"] == 1 && diff["unseen"] == 0 && diff["bundle"] == "main/web", "{diff}");
     Ok(())
 }
 
-/// Of examples/edge-waves.
+/// The canaries of examples/edge-waves.
 const CANARIES: [&str; 2] = ["edge-berlin-01", "edge-seoul-01"];
 
-/// The command that a reason names is the one that helps.
+/// The command suggested in the hold message releases the hold.
 #[test]
-fn sixty_shops_wait_for_a_word_that_is_given_as_they_say() -> Result<()> {
-    let mut place = place(DECLARED)?;
+fn suggested_approve_command_releases_the_example_rollout() -> Result<()> {
+    let mut workspace = workspace(DECLARED)?;
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/edge-waves");
-    let mut up = place.up_from(&example, &[])?;
-    let asks =
+    let mut up = workspace.up_from(&example, &[])?;
+    let needs_approval =
         |event: &Json| event["message"].as_str().is_some_and(|message| message.contains("waits for somebody's word"));
-    let asked = up.wait("the canaries to wait for a word", asks)?;
-    let message = asked["message"].as_str().unwrap_or_default();
+    let hold = up.wait("the canaries to wait for approval", needs_approval)?;
+    let message = hold["message"].as_str().unwrap_or_default();
     let command =
         message.split('`').nth(1).and_then(|command| command.strip_prefix("drover ")).context("no command")?;
     ensure!(command.contains("--commit"), "{command}");
-    let words: Vec<&str> = command.split(' ').chain(["-o", "json"]).collect();
-    place.drover(&words)?;
-    // Wherever it is night.
+    let args: Vec<&str> = command.split(' ').chain(["-o", "json"]).collect();
+    workspace.drover(&args)?;
+    // At any time of day, some shop is in its nightly window.
     let is_shop = |event: &Json| event["cluster"].as_str().is_some_and(|name| !CANARIES.contains(&name));
-    let has_it = |event: &Json| event["sync"] == "Applied" && event["health"] == "Healthy";
-    up.wait("a shop that has it in its night", |event| is_shop(event) && has_it(event)).map(drop)
+    let is_updated = |event: &Json| event["sync"] == "Applied" && event["health"] == "Healthy";
+    up.wait("a shop to be updated in its nightly window", |event| is_shop(event) && is_updated(event)).map(drop)
 }
 
 #[test]
-fn a_second_start_on_the_same_folder_sends_nothing_again() -> Result<()> {
-    let mut place = place(DECLARED)?;
-    let mut first = place.up(&["--until-settled", "300s"])?;
+fn restart_in_the_same_folder_resends_nothing() -> Result<()> {
+    let mut workspace = workspace(DECLARED)?;
+    let mut first = workspace.up(&["--until-settled", "300s"])?;
     ensure!(first.wait_end()?.code() == Some(0), "{}", first.told());
-    let mut second = place.up(&[])?;
+    let mut second = workspace.up(&[])?;
     settled(&mut second)?;
-    let known = place.drover(&["get", "clusters", "-o", "json"])?;
+    let known = workspace.drover(&["get", "clusters", "-o", "json"])?;
     let clusters = known["clusters"].as_array().context("no clusters")?;
     ensure!(clusters.len() == 2, "{known}");
     for cluster in clusters {
@@ -123,11 +123,11 @@ fn a_second_start_on_the_same_folder_sends_nothing_again() -> Result<()> {
 }
 
 #[test]
-fn until_settled_ends_with_0_and_events_carry_full_commit_ids() -> Result<()> {
-    let mut place = place(DECLARED)?;
-    let head = place.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned();
+fn until_settled_exits_with_0_and_events_have_full_commit_ids() -> Result<()> {
+    let mut workspace = workspace(DECLARED)?;
+    let head = workspace.repo.git(&["rev-parse", "HEAD"])?.trim().to_owned();
     ensure!(head.len() == 40);
-    let mut up = place.up(&["--until-settled", "300s"])?;
+    let mut up = workspace.up(&["--until-settled", "300s"])?;
     ensure!(up.wait_end()?.code() == Some(0), "{}", up.told());
     let events = up.events()?;
     let kinds: Vec<&str> = events.iter().filter_map(|event| event["kind"].as_str()).collect();
@@ -137,7 +137,7 @@ fn until_settled_ends_with_0_and_events_carry_full_commit_ids() -> Result<()> {
     }
     let changed = |event: &&Json| event["kind"] == "bundle_changed";
     let clusters: Vec<&Json> = events.iter().filter(changed).map(|event| &event["cluster"]).collect();
-    ensure!(clusters.iter().any(|one| **one == "a") && clusters.iter().any(|one| **one == "b"), "{clusters:?}");
+    ensure!(clusters.iter().any(|item| **item == "a") && clusters.iter().any(|item| **item == "b"), "{clusters:?}");
     for event in events.iter().filter(|event| !event["commit"].is_null()) {
         ensure!(event["commit"] == head.as_str(), "{event}");
     }
@@ -150,18 +150,18 @@ fn until_settled_ends_with_0_and_events_carry_full_commit_ids() -> Result<()> {
 }
 
 #[test]
-fn until_settled_ends_with_1_and_a_reason_for_each_cluster() -> Result<()> {
-    let mut place = place(DECLARED)?;
+fn until_settled_exits_with_1_and_a_reason_for_each_cluster() -> Result<()> {
+    let mut workspace = workspace(DECLARED)?;
     // A kind that no cluster knows.
-    place.repo.write("web/odd.yaml", "apiVersion: example.com/v1\nkind: Unheard\nmetadata: {name: odd}\n")?;
-    place.repo.commit("an odd object")?;
-    let mut up = place.up(&["--until-settled", "15s"])?;
+    workspace.repo.write("web/odd.yaml", "apiVersion: example.com/v1\nkind: Unheard\nmetadata: {name: odd}\n")?;
+    workspace.repo.commit("an odd object")?;
+    let mut up = workspace.up(&["--until-settled", "15s"])?;
     ensure!(up.wait_end()?.code() == Some(1), "{}", up.told());
     let events = up.events()?;
     for cluster in ["a", "b"] {
         let reason = events.iter().rev().find(|event| event["kind"] == "unsettled" && event["cluster"] == cluster);
         let reason = reason.with_context(|| format!("no reason for {cluster} in {events:?}"))?;
-        let message = reason["message"].as_str().context("a reason says something")?;
+        let message = reason["message"].as_str().context("the event has no message")?;
         ensure!(message.contains("main/web"), "{message}");
         ensure!(up.told().contains(&format!("{cluster}: ")), "{}", up.told());
     }
@@ -169,19 +169,19 @@ fn until_settled_ends_with_1_and_a_reason_for_each_cluster() -> Result<()> {
 }
 
 #[test]
-fn where_no_cluster_is_declared_it_starts_local_ones() -> Result<()> {
-    let mut place = place(NONE_DECLARED)?;
-    let mut up = place.up(&["--clusters", "2"])?;
+fn starts_local_clusters_when_none_are_declared() -> Result<()> {
+    let mut workspace = workspace(NONE_DECLARED)?;
+    let mut up = workspace.up(&["--clusters", "2"])?;
     settled(&mut up)?;
-    let known = place.drover(&["get", "clusters", "-o", "json"])?;
+    let known = workspace.drover(&["get", "clusters", "-o", "json"])?;
     let clusters = known["clusters"].as_array().context("no clusters")?;
-    let names: Vec<&str> = clusters.iter().filter_map(|one| one["cluster"].as_str()).collect();
+    let names: Vec<&str> = clusters.iter().filter_map(|item| item["cluster"].as_str()).collect();
     ensure!(names == ["local-1", "local-2"], "{names:?}");
     for cluster in clusters {
         ensure!(cluster["declared"] == false && cluster["labels"]["drover.dev/local"] == "true", "{cluster}");
     }
-    // The bundle reaches them by that label alone.
-    let status = place.drover(&["status", "-o", "json"])?;
+    // The bundle selects them by that label only.
+    let status = workspace.drover(&["status", "-o", "json"])?;
     for cluster in status["clusters"].as_array().context("no clusters")? {
         ensure!(cluster["bundles"][0]["sync"] == "Applied", "{cluster}");
     }
