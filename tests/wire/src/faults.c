@@ -22,15 +22,15 @@ struct faults {
 static const struct faults none;
 
 static const struct faults *faults(void) {
-    static const struct faults *known;
-    if (known == NULL) {
+    static const struct faults *mapped;
+    if (mapped == NULL) {
         const char *path = getenv("DROVER_TEST_FAULTS");
         int file = path == NULL ? -1 : open(path, O_RDONLY | O_CLOEXEC);
         void *map = file < 0 ? MAP_FAILED : mmap(NULL, sizeof none, PROT_READ, MAP_SHARED, file, 0);
-        known = map == MAP_FAILED ? &none : map;
+        mapped = map == MAP_FAILED ? &none : map;
         if (file >= 0) close(file);
     }
-    return known;
+    return mapped;
 }
 
 #define NEXT(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
@@ -53,19 +53,19 @@ int fsync(int file) { return sync_with(NEXT(fsync), file); }
 int fdatasync(int file) { return sync_with(NEXT(fdatasync), file); }
 
 /* Writes to sockets, pipes and log output never fail, so that the process can still report the error. */
-static int refuses(int file) {
-    struct stat about;
-    if (faults()->write_errno == 0 || file <= STDERR_FILENO || fstat(file, &about) != 0 || !S_ISREG(about.st_mode)) return 0;
+static int should_fail(int file) {
+    struct stat info;
+    if (faults()->write_errno == 0 || file <= STDERR_FILENO || fstat(file, &info) != 0 || !S_ISREG(info.st_mode)) return 0;
     errno = (int)faults()->write_errno;
     return 1;
 }
 
 ssize_t write(int file, const void *bytes, size_t count) {
-    return refuses(file) ? -1 : NEXT(write)(file, bytes, count);
+    return should_fail(file) ? -1 : NEXT(write)(file, bytes, count);
 }
 
 ssize_t pwrite64(int file, const void *bytes, size_t count, off64_t at) {
-    return refuses(file) ? -1 : NEXT(pwrite64)(file, bytes, count, at);
+    return should_fail(file) ? -1 : NEXT(pwrite64)(file, bytes, count, at);
 }
 
 int clock_gettime(clockid_t clock, struct timespec *time) {

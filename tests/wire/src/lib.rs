@@ -1,18 +1,18 @@
 //! Test harness that runs real hub processes and their peers: scripted spokes, operators, unauthorized clients and
 //! `drover up`.
 
-pub mod crowd;
 pub mod faults;
 pub mod history;
-pub mod hook;
 pub mod hub;
+pub mod network;
 pub mod procfs;
 pub mod raw;
 pub mod replicas;
 pub mod spoke;
+pub mod spoke_pool;
 pub mod up;
 pub mod watcher;
-pub mod ways;
+pub mod webhook;
 
 use std::time::{Duration, Instant};
 

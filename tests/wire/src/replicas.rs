@@ -11,7 +11,7 @@ use tests_tools::process::{self, Process};
 
 use crate::faults::{Faults, Wrong};
 use crate::history::History;
-use crate::ways::Ways;
+use crate::network::Ways;
 
 /// The first replica is the hub of [`Fleet`]; the others join it.
 pub struct Replicas {
@@ -20,7 +20,7 @@ pub struct Replicas {
     others: BTreeMap<usize, Process>,
     starts: usize,
     args: Vec<String>,
-    frail: Option<Frail>,
+    injector: Option<Frail>,
 }
 
 /// Injects network partitions, disk faults and clock faults into replicas.
@@ -63,15 +63,15 @@ impl Replicas {
 
     /// Like [`Self::start`], with fault injection enabled. Needs a C compiler.
     pub fn start_frail(count: usize, files: &[(&str, &str)]) -> Result<Self> {
-        let mut frail = Frail::default();
-        let mut fleet = Fleet::found(|dir| frail.ways.open(1, dir))?;
-        fleet.hub_env(frail.environment(1, fleet.dir())?);
-        Self::launch(fleet, Some(frail), count, files, &[])
+        let mut injector = Frail::default();
+        let mut fleet = Fleet::found(|dir| injector.ways.open(1, dir))?;
+        fleet.hub_env(injector.environment(1, fleet.dir())?);
+        Self::launch(fleet, Some(injector), count, files, &[])
     }
 
     fn launch(
         mut fleet: Fleet,
-        frail: Option<Frail>,
+        injector: Option<Frail>,
         count: usize,
         files: &[(&str, &str)],
         args: &[&str],
@@ -83,7 +83,7 @@ impl Replicas {
         fleet.repo.commit("first")?;
         fleet.start_hub()?;
         let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let mut hub = Self { fleet, others: BTreeMap::new(), starts: 0, args, frail };
+        let mut hub = Self { fleet, others: BTreeMap::new(), starts: 0, args, injector };
         for number in 2..=count {
             hub.join(number)?;
         }
@@ -109,8 +109,8 @@ impl Replicas {
     /// Initializes the data directory of a new replica from a replica token.
     pub fn join_with(&mut self, number: usize, token: &str) -> Result<()> {
         let dir = self.dir(number);
-        let address = match &mut self.frail {
-            Some(frail) => frail.ways.open(number, &dir)?,
+        let address = match &mut self.injector {
+            Some(injector) => injector.ways.open(number, &dir)?,
             None => "127.0.0.1:0".to_owned(),
         };
         let mut join = self.fleet.command("drover-hub");
@@ -132,8 +132,8 @@ impl Replicas {
         let mut command = self.fleet.command("drover-hub");
         command.args(["run", "--listen", "127.0.0.1:0", "--ref", "main", "--dir"]).arg(self.dir(number));
         command.arg("--source").arg(self.fleet.repo.dir()).args(&self.args);
-        if let Some(frail) = &mut self.frail {
-            command.envs(frail.environment(number, self.fleet.dir())?);
+        if let Some(injector) = &mut self.injector {
+            command.envs(injector.environment(number, self.fleet.dir())?);
         }
         self.others.insert(number, Process::start(&format!("replica-{number}"), command, &log)?);
         Ok(())
@@ -150,7 +150,7 @@ impl Replicas {
 
     /// Fails unless the replicas were started with fault injection.
     pub fn frail(&self) -> Result<&Frail> {
-        self.frail.as_ref().context("these replicas were started without fault injection")
+        self.injector.as_ref().context("these replicas were started without fault injection")
     }
 
     pub fn pid(&self, number: usize) -> Result<u32> {
@@ -242,7 +242,7 @@ impl Replicas {
             .find(|replica| is_leader(replica))
             .and_then(|replica| replica["address"].as_str())
             .unwrap_or_default();
-        if let Some(number) = self.frail.as_ref().and_then(|frail| frail.ways.replica(address)) {
+        if let Some(number) = self.injector.as_ref().and_then(|injector| injector.ways.replica(address)) {
             return Ok(number);
         }
         let port = address.rsplit(':').next().unwrap_or_default().to_owned();

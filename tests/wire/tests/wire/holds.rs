@@ -9,9 +9,9 @@ use tests_tools::fleet::{Where, bundle, wait_for};
 use tests_tools::sys;
 use tests_wire::hub::{Hub, config_map};
 
-use super::paces::unix_minutes;
 use super::policies::{rollout, wait};
-use super::steering::{commit, operate};
+use super::rollout_actions::{commit, operate};
+use super::waves::unix_minutes;
 
 /// Declares a policy, a bundle, the canary cluster `a`, and cluster `b` with the given spec.
 fn declarations(policy: &str, b_spec: &str) -> String {

@@ -2,31 +2,31 @@
 //! crash recovery.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod budgets;
 mod certificates;
 mod checkout;
-mod crossing;
-mod disks;
+mod failure_budget;
 mod fences;
 mod git;
 mod handshake;
 mod holds;
-mod hooks;
-mod joining;
+mod join_tokens;
+mod large_fleet;
 mod messages;
-mod paces;
-mod parting;
 mod partitions;
 mod policies;
 mod recovery;
 mod rendering;
+mod replica_admission;
+mod replica_faults;
 mod replicas;
 mod restart;
+mod rollout_actions;
 mod rollouts;
 mod services;
-mod signed;
-mod slow;
+mod signed_commits;
+mod slow_spoke;
 mod sources;
-mod steering;
-mod strangers;
+mod suspend_and_remove;
 mod up;
+mod waves;
+mod webhooks;

@@ -6,11 +6,11 @@ use anyhow::{Result, ensure};
 use serde_json::Value as Json;
 use tests_tools::fleet::{Where, bundle};
 use tests_tools::tools::{self, Program};
-use tests_wire::hook;
 use tests_wire::hub::{DECLARATIONS, config_map};
 use tests_wire::replicas::Replicas;
+use tests_wire::webhook;
 
-use crate::hooks::{SECRET, write_private_file};
+use crate::webhooks::{SECRET, write_private_file};
 
 fn hub() -> Result<Replicas> {
     Replicas::start(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "one"))])
@@ -105,10 +105,11 @@ fn follower_accepts_webhooks() -> Result<()> {
     hub.begin(1)?;
     hub.wait_for("all replicas respond again", |replicas| replicas.iter().all(|item| item["answers"] == true))?;
     let head = commit(&hub, "two")?;
-    let body = hook::push(&hub.fleet.repo.dir().display().to_string(), "main");
+    let body = webhook::push(&hub.fleet.repo.dir().display().to_string(), "main");
     let to = hub.fleet.hooks()?.trim_start_matches("http://").parse()?;
-    let send =
-        |secret| hook::post(&mut hook::connect(to)?, "/hooks/github", &hook::signed(secret, "push", &body), &body);
+    let send = |secret| {
+        webhook::post(&mut webhook::connect(to)?, "/hooks/github", &webhook::signed(secret, "push", &body), &body)
+    };
     let (status, response) = send("a guess")?;
     ensure!((status, &response["outcome"]) == (401, &"refused".into()), "{status} {response}");
     let (status, response) = send(SECRET)?;

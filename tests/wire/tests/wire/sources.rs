@@ -6,8 +6,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
 use tests_tools::fleet::{Repo, Where, bundle};
-use tests_wire::hook::{self, address, connect, push, signed};
 use tests_wire::hub::{Hub, config_map};
+use tests_wire::webhook::{self, address, connect, push, signed};
 
 /// Cluster `a` belongs to the team, and `b` to another team.
 const CLUSTERS: &str = "\
@@ -210,7 +210,7 @@ fn additional_source_uses_its_own_webhook_secret() -> Result<()> {
     let body = push(&fixture.team.dir().display().to_string(), "main");
     let send = |secret: &str, body: &str| {
         let mut stream = connect(address(&fixture.hub, "hooks")?)?;
-        hook::post(&mut stream, "/hooks/github", &signed(secret, "push", body), body)
+        webhook::post(&mut stream, "/hooks/github", &signed(secret, "push", body), body)
     };
     ensure!(send("a guess", &body)?.0 == 401);
     let root_push = push(&fixture.hub.fleet.repo.dir().display().to_string(), "main");
@@ -278,9 +278,9 @@ fn source_over_the_limit_waits_without_writing_log_entries() -> Result<()> {
             items["sources"].as_array().into_iter().flatten().find(|item| item["source"] == "fresh").cloned().into();
         Ok(source["error"].as_str().is_some_and(|error| error.contains("at most")))
     })?;
-    let before = hook::metric(&fixture.hub, "drover_hub_applied_index")?;
+    let before = webhook::metric(&fixture.hub, "drover_hub_applied_index")?;
     std::thread::sleep(std::time::Duration::from_secs(3));
-    let entries = hook::metric(&fixture.hub, "drover_hub_applied_index")? - before;
+    let entries = webhook::metric(&fixture.hub, "drover_hub_applied_index")? - before;
     ensure!(entries < 10, "{entries} entries in three seconds");
     fixture.hub.fleet.drover(&["rollout", "approve", "team/app", "--deletions", "--reason", "a test"])?;
     fixture.hub.fleet.wait("the new source is deployed", |status| {

@@ -14,8 +14,8 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use rustls_pki_types::CertificateDer;
 use serde_json::json;
 use tempfile::TempDir;
-use tests_wire::hook::{self, Answer, address, connect, metric, push, signed};
 use tests_wire::hub::{DECLARATIONS, Hub, config_map};
+use tests_wire::webhook::{self, Answer, address, connect, metric, push, signed};
 
 pub(crate) const SECRET: &str = "shared webhook secret";
 const GITHUB: &str = "/hooks/github";
@@ -49,7 +49,7 @@ fn url(hub: &Hub) -> String {
 }
 
 fn send(hub: &Hub, headers: &str, body: &str) -> Result<Answer> {
-    hook::post(&mut connect(address(hub, "hooks")?)?, GITHUB, headers, body)
+    webhook::post(&mut connect(address(hub, "hooks")?)?, GITHUB, headers, body)
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn rejects_oversized_webhooks() -> Result<()> {
     let mut stream = connect(to)?;
     let length = limits::HOOK_BYTES_MAX + 1;
     write!(stream, "POST {GITHUB} HTTP/1.1\r\nHost: hub\r\nContent-Length: {length}\r\n{headers}\r\n")?;
-    let (status, response) = hook::answer(&mut stream)?;
+    let (status, response) = webhook::answer(&mut stream)?;
     ensure!(status == 413 && response["outcome"] == "tooLarge", "{status} {response}");
 
     // Chunked, so the size is not known in advance.
@@ -155,7 +155,7 @@ fn rejects_oversized_webhooks() -> Result<()> {
         stream.write_all(&chunk)?;
         stream.write_all(b"\r\n")?;
     }
-    let (status, response) = hook::answer(&mut stream)?;
+    let (status, response) = webhook::answer(&mut stream)?;
     ensure!(status == 413 && response["outcome"] == "tooLarge", "{status} {response}");
 
     // Oversized headers.
@@ -185,7 +185,7 @@ fn slow_webhooks_time_out_without_delaying_others() -> Result<()> {
 
     let mut rest = Vec::new();
     silent.read_to_end(&mut rest)?;
-    let (status, response) = hook::answer(&mut slow)?;
+    let (status, response) = webhook::answer(&mut slow)?;
     ensure!(status == 408 && response["outcome"] == "tooSlow", "{status} {response}");
     ensure!(started.elapsed() < Duration::from_secs(limits::HOOK_SECS_MAX), "{:?}", started.elapsed());
     Ok(())
@@ -197,7 +197,7 @@ fn malformed_webhooks_get_a_descriptive_error() -> Result<()> {
     let request = |head: &str| -> Result<Answer> {
         let mut stream = connect(address(&hub, "hooks")?)?;
         write!(stream, "{head}Host: hub\r\nContent-Length: 0\r\n\r\n")?;
-        hook::answer(&mut stream)
+        webhook::answer(&mut stream)
     };
     for (head, status) in [
         ("GET /hooks/github HTTP/1.1\r\n", 405),
@@ -231,7 +231,7 @@ fn accepts_webhooks_over_tls() -> Result<()> {
     let mut stream = StreamOwned::new(client, connect(address(&hub, "hooks")?)?);
     let body = push(&url(&hub), "main");
     let commit = hub.commit("web/web.yaml", &config_map("web", "two"))?;
-    let (status, response) = hook::post(&mut stream, GITHUB, &signed(SECRET, "push", &body), &body)?;
+    let (status, response) = webhook::post(&mut stream, GITHUB, &signed(SECRET, "push", &body), &body)?;
     ensure!(status == 202 && response["outcome"] == "poked", "{status} {response}");
     wait_for_commit(&hub, &commit)
 }

@@ -7,9 +7,9 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
 use tests_tools::fleet::{Where, wait_for};
 use tests_tools::{Cluster, Options};
-use tests_wire::crowd::Crowd;
 use tests_wire::hub::config_map;
 use tests_wire::replicas::Replicas;
+use tests_wire::spoke_pool::Crowd;
 
 /// Wave name, its real cluster, and its number of in-memory clusters.
 const WAVES: [(&str, &str, usize); 3] =
