@@ -149,8 +149,8 @@ fn simulate_predicts_a_rollout() -> Result<()> {
     // A cluster list exported from a hub, with one cluster offline.
     let file = tempfile::NamedTempFile::new()?;
     let with_fleet = |fleet: &[(&str, bool)]| -> Result<(bool, String)> {
-        let to_json = |(name, connected): &(&str, bool)| json!({"cluster": name, "connected": connected, "labels": {"tier": "edge"}});
-        let clusters: Vec<Json> = fleet.iter().map(to_json).collect();
+        let row = |(name, connected): &(&str, bool)| json!({"cluster": name, "connected": connected, "labels": {"tier": "edge"}});
+        let clusters: Vec<Json> = fleet.iter().map(row).collect();
         std::fs::write(file.path(), json!({"clusters": clusters}).to_string())?;
         let done = simulate(&["--fleet", &file.path().to_string_lossy()])?;
         Ok((done.status.success(), String::from_utf8_lossy(&done.stderr).into_owned()))

@@ -1,5 +1,5 @@
 //! Tests rollouts across 300 in-memory and three real clusters: waves survive leader failures, and a release that
-//! disconnects its canaries goes no further.
+//! disconnects its canaries is stopped.
 
 use std::collections::BTreeMap;
 

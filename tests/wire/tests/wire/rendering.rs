@@ -132,10 +132,9 @@ fn looping_chart_does_not_block_other_bundles() -> Result<()> {
     };
     let is_late = |status: &Json| {
         let defects = status["sources"][0]["defects"].as_array().cloned().unwrap_or_default();
-        let is_still_rendering =
-            |text: &Json| text.as_str().is_some_and(|text| text.starts_with("is still being rendered"));
+        let is_pending = |text: &Json| text.as_str().is_some_and(|text| text.starts_with("is still being rendered"));
         let hold = &bundle(status, "a", "main/chart").unwrap_or(&Json::Null)["hold"];
-        matches!(&defects[..], [defect] if is_still_rendering(&defect["message"]) && defect["line"] == 5 && !hold.is_null())
+        matches!(&defects[..], [defect] if is_pending(&defect["message"]) && defect["line"] == 5 && !hold.is_null())
     };
 
     fleet

@@ -28,9 +28,9 @@ metadata: {name: app}
 spec: {path: app, namespace: team-a, targets: [{selector: {}}]}
 ";
 
-fn team(url: &str, extra_spec: &str) -> String {
+fn team(url: &str, extra: &str) -> String {
     format!(
-        "apiVersion: drover.dev/v1alpha1\nkind: Source\nmetadata: {{name: team}}\nspec:\n  url: {url}\n{extra_spec}  may:\n    \
+        "apiVersion: drover.dev/v1alpha1\nkind: Source\nmetadata: {{name: team}}\nspec:\n  url: {url}\n{extra}  may:\n    \
          clusters: {{selector: {{matchLabels: {{team: a}}}}}}\n    namespaces: [\"team-a\", \"team-a-*\"]\n"
     )
 }
@@ -55,10 +55,10 @@ impl Fixture {
         Self::start_with("", &[])
     }
 
-    fn start_with(extra_spec: &str, args: &[&str]) -> Result<Self> {
+    fn start_with(extra: &str, args: &[&str]) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let team = repository(&dir.path().join("team"), "one")?;
-        let declared = self::team(&team.dir().display().to_string(), extra_spec);
+        let declared = self::team(&team.dir().display().to_string(), extra);
         let mut hub = Hub::start_with_args(&[("drover.yaml", CLUSTERS), ("team.drover.yaml", &declared)], args)?;
         hub.fleet.join("a", Where::Memory)?;
         let fixture = Self { hub, team, dir };
@@ -301,7 +301,7 @@ fn restart_without_keys_does_not_disable_verification() -> Result<()> {
     })?;
     hub.fleet.kill_hub();
     hub.fleet.hub_args(&[]);
-    let refused = hub.fleet.start_hub().map_or_else(|error| error.to_string(), |()| "it started".to_owned());
+    let refused = hub.fleet.start_hub().map_or_else(|error| error.to_string(), |()| "the hub started".to_owned());
     ensure!(refused.contains("--unverified"), "{refused}");
     hub.fleet.hub_args(&["--unverified"]);
     hub.fleet.start_hub()?;
