@@ -1,0 +1,117 @@
+//! Tests replicas with failing, full or slow disks, and with clock jumps.
+
+use anyhow::{Result, ensure};
+use tests_tools::fleet::{self, Where};
+use tests_wire::faults::Wrong;
+use tests_wire::hub::{DECLARATIONS, config_map};
+use tests_wire::replicas::Replicas;
+
+fn hub() -> Result<Replicas> {
+    let mut hub =
+        Replicas::start_frail(3, &[("drover.yaml", DECLARATIONS), ("web/web.yaml", &config_map("web", "first"))])?;
+    hub.fleet.join("a", Where::Memory)?;
+    Ok(hub)
+}
+
+fn deploy(hub: &Replicas, value: &str) -> Result<()> {
+    hub.fleet.repo.write("web/web.yaml", &config_map("web", value))?;
+    let head = hub.fleet.repo.commit(value)?;
+    hub.fleet.wait_settled(&head).map(drop)
+}
+
+/// The leader exits and logs the cause, the other replicas continue, and it rejoins once its disk works.
+fn check_exit_and_rejoin(fault: Wrong) -> Result<()> {
+    let mut hub = hub()?;
+    deploy(&hub, "before the fault")?;
+    let leader = hub.leader()?;
+    hub.frail()?.set(leader, fault)?;
+    deploy(&hub, "a disk fails")?;
+    fleet::wait_for("the replica with the faulty disk exits", || Ok(!hub.runs(leader)?))?;
+    let logs = hub.logs();
+    ensure!(logs.contains("the log has stopped") && logs.contains("os error"), "the cause is not logged: {logs}");
+    hub.frail()?.set(leader, Wrong::default())?;
+    hub.kill(leader);
+    hub.begin(leader)?;
+    hub.wait_level()?;
+    deploy(&hub, "after the fault")
+}
+
+#[test]
+fn disk_failure_stops_only_its_replica() -> Result<()> {
+    check_exit_and_rejoin(Wrong { sync_errno: libc::EIO, ..Wrong::default() })
+}
+
+#[test]
+fn full_disk_stops_only_its_replica() -> Result<()> {
+    check_exit_and_rejoin(Wrong { write_errno: libc::ENOSPC, ..Wrong::default() })
+}
+
+#[test]
+fn slow_disk_does_not_stop_a_replica() -> Result<()> {
+    let hub = hub()?;
+    for number in 1..=3 {
+        hub.frail()?.set(number, Wrong { sync_millis: 150, ..Wrong::default() })?;
+        deploy(&hub, &format!("{number} is slow"))?;
+    }
+    ensure!(!hub.logs().contains("the log has stopped"), "a slow disk was treated as failed");
+    Ok(())
+}
+
+/// The first wave has no maintenance window; the second has one that is always open.
+const WINDOWS: &str = "apiVersion: drover.dev/v1alpha1
+kind: Cluster
+metadata: {name: a, labels: {wave: first}}
+---
+apiVersion: drover.dev/v1alpha1
+kind: Cluster
+metadata: {name: b}
+---
+apiVersion: drover.dev/v1alpha1
+kind: RolloutPolicy
+metadata: {name: windows}
+spec:
+  waves:
+  - {name: first, selector: {matchLabels: {wave: first}}, soak: 20s}
+  - {name: rest, selector: {}, windows: [{schedule: '0 0 * * *', duration: 24h}]}
+---
+apiVersion: drover.dev/v1alpha1
+kind: Bundle
+metadata: {name: web}
+spec: {path: web, namespace: shop, rollout: windows, targets: [{selector: {}}]}
+";
+
+#[test]
+fn clock_skew_keeps_windows_closed() -> Result<()> {
+    let files = [("drover.yaml", WINDOWS), ("web/web.yaml", &config_map("web", "one"))];
+    let mut hub = Replicas::start_frail(3, &files)?;
+    hub.fleet.join_all(&["a", "b"])?;
+    hub.fleet.wait_settled(hub.fleet.repo.git(&["rev-parse", "HEAD"])?.trim())?;
+    // Set the clock back, so that this replica writes no future timestamps to the log if it becomes leader.
+    let skewed = hub.leader()? % 3 + 1;
+    hub.frail()?.set(skewed, Wrong { clock_millis: -120_000, ..Wrong::default() })?;
+    hub.fleet.repo.write("web/web.yaml", &config_map("web", "two"))?;
+    let second = hub.fleet.repo.commit("two")?;
+    let expected = "the clocks of the hub's replicas differ, and until they agree all windows count as closed";
+    fleet::wait_for("b to wait for the clocks", || Ok(hub.fleet.drover(&["explain", "b"])?.contains(expected)))?;
+    ensure!(
+        hub.logs().contains("maintenance windows count as closed until they agree"),
+        "the clock skew is not logged"
+    );
+    hub.frail()?.set(skewed, Wrong::default())?;
+    hub.fleet.wait_settled(&second).map(drop)
+}
+
+/// Moves the leader's clock ten minutes ahead, then a follower's ten minutes back. Consensus does not depend on clocks.
+#[test]
+fn clock_jumps_do_not_stop_the_hub() -> Result<()> {
+    let hub = hub()?;
+    for (round, minutes) in [10, -10].into_iter().enumerate() {
+        let skewed = if round == 0 { hub.leader()? } else { hub.leader()? % 3 + 1 };
+        let clock = |clock_millis| hub.frail()?.set(skewed, Wrong { clock_millis, ..Wrong::default() });
+        clock(minutes * 60_000)?;
+        deploy(&hub, &format!("{skewed} is off by {minutes} minutes"))?;
+        clock(0)?;
+        deploy(&hub, &format!("{skewed} is right again"))?;
+    }
+    Ok(())
+}
