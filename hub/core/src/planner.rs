@@ -6,15 +6,16 @@
 //! **Invariant:** what goes over from one bundle to another is never deleted and made anew: the bundle that loses it
 //! moves with the one that takes it over, in one entry, or after it, and never before.
 
-mod around;
-mod draft;
+mod bundle_plan;
+mod cluster_index;
 pub mod facts;
+mod fallback;
 pub mod guard;
 mod handover;
-mod meanwhile;
-mod pace;
-mod standing;
-mod survey;
+mod index;
+mod inputs;
+pub mod rollout;
+mod rollout_gate;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,13 +28,13 @@ use crate::source::catalog::Guard;
 use crate::state::command::BundleMoves;
 use crate::state::rollout::Rollout;
 use crate::state::{Bundle, Fleet};
-use draft::{Draft, is_news};
-use standing::Standing;
+use bundle_plan::{Draft, is_news};
+use cluster_index::Standing;
 
-pub use around::{Around, Maintenance, maintenance};
 pub(crate) use handover::tied;
-pub use pace::{can_go_back, places};
-pub use survey::Survey;
+pub use index::Survey;
+pub use inputs::{Around, Heard, Maintenance, maintenance};
+pub use rollout_gate::{can_go_back, places};
 
 /// What the planner proposes, from one revision of Fleet.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -181,9 +182,9 @@ fn pace(
 ) -> BTreeMap<String, u64> {
     let mut again = BTreeMap::new();
     for draft in drafts {
-        let Some((look, in_window)) = pace::look(seen, draft) else { continue };
+        let Some((look, in_window)) = rollout_gate::look(seen, draft) else { continue };
         again.extend(look.again_at_millis.map(|at| (draft.name.to_owned(), at)));
-        draft.meanwhile = meanwhile::meanwhile(fleet, with, seen.0, draft, &look.start);
+        draft.meanwhile = fallback::meanwhile(fleet, with, seen.0, draft, &look.start);
         (draft.start, draft.steps) = (Some(look.start), look.steps);
         (draft.bounds, draft.in_window) = (look.bounds, in_window);
     }

@@ -11,20 +11,20 @@ use roaring::RoaringBitmap;
 
 use crate::desired::VariantMeta;
 use crate::desired::publish::{self, Head, Wanted};
-use crate::leader::liveness::Heard;
 use crate::leader::proposals::Waiting;
 use crate::planner::facts::Shelf;
-use crate::planner::{Around, Maintenance};
+use crate::planner::rollout::Stand;
+use crate::planner::{Around, Heard, Maintenance};
 use crate::source::catalog::spec::{RolloutPolicySpec, Window};
 use crate::source::catalog::{Allowance, Guard};
 use crate::state::command::{Act, Command, Deed, Order, Pair, Token};
-use crate::state::rollout::{Stand, State, title};
+use crate::state::rollout::{State, title};
 use crate::state::{Bundle, Fleet, Refused};
 use crate::status;
 
-mod desk;
+mod status_source;
 
-use desk::Desk;
+use status_source::Desk;
 
 /// The source that everything is from.
 const SOURCE: &str = "main";

@@ -2,9 +2,9 @@
 
 mod hold;
 mod rollout;
+mod rollout_holds;
 mod summary;
-mod suspended;
-mod turn;
+mod suspension;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use proto_model::{Digest, Health, Report, Sync};
 pub use hold::{Hold, HoldKind, OBJECTS_SHOWN};
 pub use rollout::{RolloutView, Trouble, WaveView, last_word, rollouts, word};
 pub use summary::{BundleSummary, bundles};
-pub use suspended::Suspended;
+pub use suspension::Suspended;
 
 use crate::planner::Around;
 use crate::planner::guard::Facts;
@@ -158,7 +158,7 @@ pub fn clusters(
 ) -> Vec<ClusterView> {
     let wanted = |only: &[String], name: &String| only.is_empty() || only.contains(name);
     let defects = defects(fleet, memory);
-    let turns = turn::Turns::new(fleet, memory.around());
+    let turns = rollout_holds::Turns::new(fleet, memory.around());
     fleet
         .clusters
         .iter()
@@ -171,7 +171,7 @@ pub fn clusters(
                 .filter(|(bundle, _)| wanted(only_bundles, bundle))
                 .filter_map(|(full, bundle)| {
                     let (connection, defect) = (connection.as_ref(), defects.get(full));
-                    Place { cluster: name, known, full, bundle, connection, defect }.view(fleet, memory, &turns)
+                    ClusterBundle { cluster: name, known, full, bundle, connection, defect }.view(fleet, memory, &turns)
                 })
                 .collect();
             ClusterView {
@@ -183,7 +183,7 @@ pub fn clusters(
                 declared: known.declared.is_some() && !known.declaration_removed,
                 revoked: known.revoked,
                 hold: hold::of_cluster(known, connection.as_ref())
-                    .or_else(|| suspended::of_cluster(fleet, name, connection.as_ref())),
+                    .or_else(|| suspension::of_cluster(fleet, name, connection.as_ref())),
                 leaving: known.leaving.is_some(),
                 connection,
                 bundles,
@@ -199,7 +199,7 @@ fn defects(fleet: &Fleet, memory: &impl Memory) -> BTreeMap<String, Defect> {
 }
 
 /// A bundle in a cluster, with what is known of either.
-struct Place<'a> {
+struct ClusterBundle<'a> {
     cluster: &'a str,
     known: &'a Cluster,
     full: &'a str,
@@ -209,9 +209,9 @@ struct Place<'a> {
     defect: Option<&'a Defect>,
 }
 
-impl Place<'_> {
+impl ClusterBundle<'_> {
     /// `None` where the bundle neither runs nor should.
-    fn view(&self, fleet: &Fleet, memory: &impl Memory, turns: &turn::Turns<'_>) -> Option<BundleView> {
+    fn view(&self, fleet: &Fleet, memory: &impl Memory, turns: &rollout_holds::Turns<'_>) -> Option<BundleView> {
         let view = self.without_hold(fleet, memory)?;
         let hold = hold::of_bundle(fleet, memory, turns, self, &view);
         Some(BundleView { hold, ..view })
@@ -240,7 +240,7 @@ impl Place<'_> {
         };
         let connected = connection.is_some_and(|one| one.connected);
         let says_suspended = seen.2 & 2 != 0;
-        let suspensions = suspended::of_bundle(fleet, (cluster, full), connection, says_suspended, report.as_deref());
+        let suspensions = suspension::of_bundle(fleet, (cluster, full), connection, says_suspended, report.as_deref());
         // What a spoke says is of Unknown health from when it was heard last.
         let silent = connection.filter(|one| !one.connected).map_or(0, |one| one.seen_unix_millis);
         let since = report.as_ref().and_then(|_| memory.since_unix_millis(cluster, full)).map(|at| at.max(silent));

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 
 use proto_model::limits;
 use roaring::RoaringBitmap;
-use serde::{Deserialize, Serialize};
+
+use crate::planner::Heard;
 
 const GRACE_MILLIS: u64 = limits::SILENCE_GRACE_SECS * 1_000;
 
@@ -23,20 +24,6 @@ pub enum Contact {
     Lost(Option<u64>),
     /// It never joined.
     Never,
-}
-
-/// Who is heard.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Heard {
-    /// Clusters without a stream.
-    pub away: RoaringBitmap,
-    /// Those of them that have been without one for longer than a grace, or ever.
-    pub silent: RoaringBitmap,
-    /// Those of these that never joined.
-    #[serde(default)]
-    pub unjoined: RoaringBitmap,
-    /// Whether their silence may be the hub's own fault.
-    pub is_impaired: bool,
 }
 
 /// Many clusters that fell silent together.

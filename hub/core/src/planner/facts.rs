@@ -10,7 +10,6 @@ use proto_model::{Digest, Variables};
 use crate::desired::VariantMeta;
 use crate::planner::guard::{Facts, Identities};
 use crate::state::command::Pair;
-use crate::sync::session::Variants;
 
 /// What is known of bodies.
 #[derive(Clone, Debug, Default)]
@@ -53,6 +52,11 @@ impl Shelf {
         self.variants.get(digest).map(|known| &known.meta)
     }
 
+    /// The digest and identity of each object of a variant.
+    pub(crate) fn object_list(&self, variant: &Digest) -> Option<Arc<Vec<(Digest, String)>>> {
+        Some(self.variants.get(variant)?.objects.clone())
+    }
+
     /// Pairs of which something is missing.
     pub fn missing<'a>(
         &'a self,
@@ -91,11 +95,5 @@ impl Facts for Shelf {
 
     fn depends_on(&self, variant: &Digest) -> Option<Vec<Dependency>> {
         self.variants.get(variant).map(|known| known.meta.depends_on.clone())
-    }
-}
-
-impl Variants for Shelf {
-    fn objects(&self, variant: &Digest) -> Option<Arc<Vec<(Digest, String)>>> {
-        Some(self.variants.get(variant)?.objects.clone())
     }
 }

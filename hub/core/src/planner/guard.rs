@@ -4,10 +4,10 @@
 //! once, and both the planner and the checker of its moves use it. The checker runs in tests, in
 //! the simulation and before each proposal.
 
-mod doubt;
-mod loss;
-mod losses;
-mod queued;
+mod calculator;
+mod possible_transfer;
+mod queued_transfers;
+mod removals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,14 +15,15 @@ use std::sync::Arc;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Permit, Report, limits};
 
-pub(crate) use doubt::{Doubt, doubt, doubted};
-pub use loss::{Identities, Loss};
-pub use losses::Losses;
-pub(crate) use queued::{Queued, differences};
+pub use calculator::Losses;
+pub(crate) use possible_transfer::{Doubt, doubt, doubted};
+pub(crate) use queued_transfers::{Queued, differences};
+pub use removals::Loss;
 
 use crate::source::catalog::Guard;
 use crate::state::command::{BundleMoves, Pair};
 use crate::state::{Bundle, Cluster, Fleet};
+pub use crate::state::{Identities, held, held_digest};
 
 /// What the planner needs to know of bodies.
 pub trait Facts {
@@ -100,19 +101,6 @@ pub fn as_proved(bundle: &Bundle, clusters: impl IntoIterator<Item = u32>) -> Bu
 pub fn is_harmless(loss: &Loss, guards: [&Guard; 2]) -> bool {
     let is_guarded = loss.counted > 0 || loss.empties || guards.iter().any(|guard| loss.is_protected(guard));
     !is_guarded && loss.stay() == 0
-}
-
-/// What the guard holds of a bundle: clusters, and the goal of each; `None` is a removal.
-#[must_use]
-pub fn held(fleet: &Fleet, bundle: &Bundle) -> Vec<(u32, Option<Pair>)> {
-    bundle.held.keys().map(|cluster| (*cluster, fleet.goal(bundle, *cluster))).collect()
-}
-
-/// Names what the guard holds, so that an operator approves what was looked at and nothing else.
-#[must_use]
-pub fn held_digest(held: &[(u32, Option<Pair>)]) -> Digest {
-    // Writing a plain list to memory has no way to fail.
-    Digest::of(&serde_json::to_vec(held).unwrap_or_default())
 }
 
 /// Which of the moves of one bundle the guard holds, under the guard in force before them and the

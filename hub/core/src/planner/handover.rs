@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::limits;
 
-use super::draft::{Draft, Pull};
+use super::bundle_plan::{Draft, Pull};
 
 /// A move, by its draft and cluster, that waits for others to be there.
 type Giver = (usize, u32);

@@ -14,9 +14,9 @@ use crate::source::catalog::Guard;
 use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::rollout::Step;
 
-mod act;
+mod operator;
 
-pub use act::{Act, Deed, Order};
+pub use operator::{Act, Deed, Order};
 
 /// The format that this version writes.
 pub const FORMAT: u8 = 1;

@@ -11,20 +11,21 @@
 
 mod apply;
 mod bundle;
+mod cluster_removal;
 pub mod command;
+mod history;
+mod identities;
 mod intern;
-mod leave;
 mod level;
 mod moves;
-mod operate;
-mod pace;
-mod past;
-mod recover;
-mod replicas;
+mod operator;
+mod recovery;
+mod replica_tokens;
 pub mod rollout;
+mod rollout_actions;
 mod sources;
-mod steer;
 pub(crate) mod stored_text;
+mod supersede;
 mod suspend;
 #[cfg(test)]
 mod tests;
@@ -40,13 +41,15 @@ use serde::{Deserialize, Serialize};
 
 pub use apply::{Answer, Refused};
 pub use bundle::Bundle;
+pub use cluster_removal::Leaving;
+pub use history::{FAILED_NAMED_MAX, Failed, Past, PastWave, Release};
+pub use identities::Identities;
 pub use intern::Interner;
-pub use leave::Leaving;
 pub use level::{agreed, too_new};
-pub use pace::Next;
-pub use past::{FAILED_NAMED_MAX, Failed, Past, PastWave, Release};
-pub use recover::Recovery;
-pub use replicas::ReplicaToken;
+pub use moves::{held, held_digest};
+pub use recovery::Recovery;
+pub use replica_tokens::ReplicaToken;
+pub use supersede::Next;
 pub use suspend::{Suspension, Suspensions};
 
 use crate::state::command::{Gap, GoalPart, HeadsPart, Pair, Quarantine, Token};

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto_model::Permit;
+use proto_model::{Digest, Permit};
 
 use super::bundle::GuardHold;
-use super::{FAILED_NAMED_MAX, Fleet, Refused};
-use crate::state::command::{BundleMoves, Command};
+use super::{Bundle, FAILED_NAMED_MAX, Fleet, Refused};
+use crate::state::command::{BundleMoves, Command, Pair};
 use crate::state::rollout::Step;
 
 impl Fleet {
@@ -112,6 +112,19 @@ impl Fleet {
             self.bundles.extend(changed);
         }
     }
+}
+
+/// The moves of a bundle that the deletion guard holds: each cluster with its goal, where `None` is a removal.
+#[must_use]
+pub fn held(fleet: &Fleet, bundle: &Bundle) -> Vec<(u32, Option<Pair>)> {
+    bundle.held.keys().map(|cluster| (*cluster, fleet.goal(bundle, *cluster))).collect()
+}
+
+/// Identifies a list of held moves, so that an approval covers exactly what the operator reviewed.
+#[must_use]
+pub fn held_digest(held: &[(u32, Option<Pair>)]) -> Digest {
+    // Serializing plain data to memory cannot fail.
+    Digest::of(&serde_json::to_vec(held).unwrap_or_default())
 }
 
 fn moves_of(commands: &[Command]) -> impl Iterator<Item = &BundleMoves> {

@@ -6,22 +6,12 @@
 //!
 //! **Invariant:** a cluster counts by what it said of *this* goal after it was given it, and silence says nothing good.
 
-mod look;
-mod notes;
-mod places;
-#[cfg(test)]
-mod tests;
-
 use std::collections::BTreeMap;
 
 use imbl::OrdMap;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
-
-pub use look::{Bounds, Look, Sight, Stand, Wait, awaited, look, slots, stand, why};
-pub use notes::notes;
-pub use places::{Candidate, Place, Places, Waves, at_least_one, by_wave, places};
 
 pub use crate::state::stored_text::wave_title as title;
 
@@ -96,6 +86,16 @@ pub struct Rollout {
     pub ended_unix_millis: u64,
     /// The wall time of the entry that changes it.
     pub at_unix_millis: u64,
+}
+
+/// One group of a wave. A wave without `groupBy` has a single, unnamed group. Groups roll out in the order of `Ord`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Place {
+    /// Index in the policy. The index after the last wave holds the clusters that match no wave.
+    pub wave: u32,
+    /// Value of the wave's `groupBy` label; empty for clusters without that label.
+    pub group: String,
 }
 
 /// Whether a rollout goes on.

@@ -16,18 +16,18 @@ use crate::source::catalog::Guard;
 use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::command::{Act, Command, Deed, Entry, Pair, Token};
 
-mod allowance;
-mod elsewhere;
-mod garbled;
+mod atomicity;
+mod budgets;
+mod corruption;
+mod goal_changes;
 mod handover;
-mod parting;
-mod queue;
+mod known_pitfalls;
+mod proposal_queue;
 mod recovery;
 mod rollout;
-mod skew;
-mod steering;
-mod unproved;
-mod whole;
+mod suspend_and_remove;
+mod unproven;
+mod version_skew;
 
 /// Facts of a world in which a variant's digest names its objects.
 #[derive(Default)]

@@ -5,8 +5,8 @@ use proto_model::protocol_text::{NOT_OWNED, OWNED_BY_BUNDLE, SPOKE_TOO_OLD, WAIT
 use proto_model::report::ObjectProblem;
 use proto_model::{Health, Sync, time};
 
-use super::turn::Turns;
-use super::{BundleView, Connection, Defect, Memory, Place};
+use super::rollout_holds::Turns;
+use super::{BundleView, ClusterBundle, Connection, Defect, Memory};
 use crate::planner::guard::{self, Doubt};
 use crate::state::command::{Gap, Quarantine};
 use crate::state::{Cluster, Fleet, Leaving, SPOKE_RULES_LEVEL};
@@ -204,7 +204,7 @@ pub(super) fn of_bundle(
     fleet: &Fleet,
     memory: &impl Memory,
     turns: &Turns<'_>,
-    place: &Place<'_>,
+    place: &ClusterBundle<'_>,
     view: &BundleView,
 ) -> Option<Hold> {
     if let Some(hold) = of_recovery(fleet, place, view) {
@@ -234,7 +234,7 @@ pub(super) fn of_bundle(
 }
 
 /// The goal needs a feature that the connected spoke lacks. An offline spoke may be upgraded by the time it connects.
-fn of_old_spoke(fleet: &Fleet, memory: &impl Memory, place: &Place<'_>) -> Option<Hold> {
+fn of_old_spoke(fleet: &Fleet, memory: &impl Memory, place: &ClusterBundle<'_>) -> Option<Hold> {
     let number = place.known.number;
     let is_connected = place.connection.is_some_and(|one| one.connected);
     let goal = fleet.goal(place.bundle, number).filter(|_| is_connected && !place.bundle.has_goal(number))?;
@@ -250,7 +250,7 @@ fn of_old_spoke(fleet: &Fleet, memory: &impl Memory, place: &Place<'_>) -> Optio
 }
 
 /// What waits since the hub came back from an older state.
-fn of_recovery(fleet: &Fleet, place: &Place<'_>, view: &BundleView) -> Option<Hold> {
+fn of_recovery(fleet: &Fleet, place: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
     if view.is_at_goal && !place.bundle.stale {
         return None;
     }
@@ -274,12 +274,12 @@ fn of_recovery(fleet: &Fleet, place: &Place<'_>, view: &BundleView) -> Option<Ho
 }
 
 /// Why one bundle does not settle in one cluster, as far as it lies with the cluster.
-pub(super) fn of_state(place: &Place<'_>, view: &BundleView) -> Option<Hold> {
+pub(super) fn of_state(place: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
     if view.is_settled() {
         return None;
     }
     let of_cluster = || of_cluster(place.known, place.connection);
-    let suspended = || view.suspensions.first().map(super::suspended::hold_of);
+    let suspended = || view.suspensions.first().map(super::suspension::hold_of);
     // What keeps it from its goal comes first; where it is there, its health is not for that unknown.
     let found = if view.is_at_goal { of_cluster().or_else(suspended) } else { suspended().or_else(of_cluster) };
     if found.is_some() {
@@ -326,7 +326,7 @@ fn of_report(view: &BundleView) -> Option<Hold> {
 }
 
 /// Objects go over to another bundle, which must be there first, or come from one whose newer goal waits.
-fn of_successor(fleet: &Fleet, memory: &impl Memory, turns: &Turns<'_>, place: &Place<'_>) -> Option<Hold> {
+fn of_successor(fleet: &Fleet, memory: &impl Memory, turns: &Turns<'_>, place: &ClusterBundle<'_>) -> Option<Hold> {
     let (bundle, number) = (place.bundle, place.known.number);
     if bundle.has_goal(number) || guard::keeps(place.known, bundle) {
         return None;
@@ -356,7 +356,7 @@ fn of_predecessor(
     fleet: &Fleet,
     memory: &impl Memory,
     turns: &Turns<'_>,
-    place: &Place<'_>,
+    place: &ClusterBundle<'_>,
     view: &BundleView,
 ) -> Option<Hold> {
     let number = place.known.number;
@@ -377,7 +377,7 @@ fn of_predecessor(
     Some(Hold { bundle: Some(giver.clone()), ..hold(HoldKind::Owner, None, message) })
 }
 
-fn of_guard(fleet: &Fleet, memory: &impl Memory, place: &Place<'_>, since: u64) -> Hold {
+fn of_guard(fleet: &Fleet, memory: &impl Memory, place: &ClusterBundle<'_>, since: u64) -> Hold {
     let (bundle, number) = (place.bundle, place.known.number);
     let loss = guard::loss(fleet, (place.full, bundle), number, memory).unwrap_or_default();
     let total = loss.objects.len() as u64;
@@ -416,7 +416,7 @@ fn of_guard(fleet: &Fleet, memory: &impl Memory, place: &Place<'_>, since: u64) 
 }
 
 /// Why what would go may still be wanted, and how to keep it.
-fn in_doubt(place: &Place<'_>, doubt: Doubt<'_>, them: &str) -> String {
+fn in_doubt(place: &ClusterBundle<'_>, doubt: Doubt<'_>, them: &str) -> String {
     let name = place.full;
     match doubt {
         Doubt::Unrendered(Gap { only: Some(other), .. }) => {

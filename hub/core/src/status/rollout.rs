@@ -6,8 +6,9 @@ use proto_model::{Digest, time};
 use roaring::RoaringBitmap;
 
 use super::Memory;
-use super::turn::Turns;
-use crate::state::rollout::{self, Place, Rollout, Said, Sight, Stand, State, title};
+use super::rollout_holds::Turns;
+use crate::planner::rollout::{self, Sight, Stand};
+use crate::state::rollout::{Place, Rollout, Said, State, title};
 use crate::state::{Bundle, Fleet, Past};
 
 /// Clusters in trouble that are named in each wave; the rest are counted.

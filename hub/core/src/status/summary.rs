@@ -3,7 +3,7 @@
 use proto_model::{Digest, Health, Sync};
 use roaring::RoaringBitmap;
 
-use super::{Connection, Defect, Memory, Place, defects, hold};
+use super::{ClusterBundle, Connection, Defect, Memory, defects, hold};
 use crate::planner::guard;
 use crate::state::command::Bits;
 use crate::state::{Bundle, Fleet};
@@ -90,7 +90,7 @@ fn summary(
     let is_held = |number: &u32| {
         let Some((cluster, known)) = fleet.by_number(*number) else { return false };
         let connection = connections.get(*number);
-        is_held(fleet, memory, &Place { cluster, known, full: name, bundle, connection, defect })
+        is_held(fleet, memory, &ClusterBundle { cluster, known, full: name, bundle, connection, defect })
     };
     let held = unsettled.iter().filter(is_held).count() as u64;
     BundleSummary {
@@ -109,7 +109,7 @@ fn summary(
 }
 
 /// Whether a cluster that is not settled has a hold.
-fn is_held(fleet: &Fleet, memory: &impl Memory, place: &Place<'_>) -> bool {
+fn is_held(fleet: &Fleet, memory: &impl Memory, place: &ClusterBundle<'_>) -> bool {
     // What the guard would let go need not be worked out to be counted.
     if place.defect.is_some() || place.bundle.held.contains_key(&place.known.number) {
         return true;

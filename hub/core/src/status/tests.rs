@@ -1,7 +1,7 @@
 //! Tests of what people see: commits, holds and their words.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod turn;
+mod rollout_holds;
 
 use proto_model::{GroupKind, Identity, ObjectProblem};
 

@@ -13,6 +13,7 @@ use proto_model::delta::{Delta, HeldEntry, Hello, Recount, Refusal, ToHub};
 use proto_model::live_diff::Answer;
 use proto_model::{Digest, Fence, Report, Variables, limits, suspend};
 
+use crate::planner::facts::Shelf;
 use crate::state::{Bundle, Cluster, Fleet, Suspensions};
 
 /// What a cluster must hold, as its stream sees it.
@@ -49,6 +50,12 @@ impl Target {
 pub trait Variants {
     /// The objects of a variant, each with a key that is the same for all versions of one object.
     fn objects(&self, variant: &Digest) -> Option<Arc<Vec<(Digest, String)>>>;
+}
+
+impl Variants for Shelf {
+    fn objects(&self, variant: &Digest) -> Option<Arc<Vec<(Digest, String)>>> {
+        self.object_list(variant)
+    }
 }
 
 /// Something to send.

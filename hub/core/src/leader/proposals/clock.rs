@@ -6,8 +6,7 @@ use std::sync::Arc;
 use proto_model::limits;
 
 use super::Waiting;
-use crate::leader::liveness::Heard;
-use crate::planner::{Around, Maintenance};
+use crate::planner::{Around, Heard, Maintenance};
 use crate::state::command::Command;
 use crate::state::{Bundle, Fleet, ROLLOUT_LEVEL};
 

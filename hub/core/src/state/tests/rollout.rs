@@ -43,7 +43,7 @@ impl Paced {
     pub(super) fn silent(&mut self, clusters: &[&str]) {
         let numbers = clusters.iter().filter_map(|name| self.hub.fleet.clusters.get(*name));
         let silent: roaring::RoaringBitmap = numbers.map(|known| known.number).collect();
-        let heard = crate::leader::liveness::Heard { away: silent.clone(), silent, ..Default::default() };
+        let heard = crate::planner::Heard { away: silent.clone(), silent, ..Default::default() };
         self.hub.waiting.look_around(&self.hub.fleet, heard, Arc::default(), Some(0));
         self.after(0);
     }
@@ -394,7 +394,7 @@ fn a_site_that_comes_back_loses_nothing_before_its_turn() {
 fn an_operator_who_knows_better_ends_the_doubt_about_the_hub() {
     let (mut paced, _) = Paced::new(CANARY);
     let in_doubt = |paced: &mut Paced| {
-        let heard = crate::leader::liveness::Heard { is_impaired: true, ..crate::leader::liveness::Heard::default() };
+        let heard = crate::planner::Heard { is_impaired: true, ..crate::planner::Heard::default() };
         paced.hub.waiting.look_around(&paced.hub.fleet, heard, Arc::default(), Some(0));
         paced.after(1);
     };

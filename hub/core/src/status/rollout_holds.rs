@@ -8,11 +8,12 @@ use proto_model::{Digest, time};
 use roaring::RoaringBitmap;
 
 use super::hold::{Hold, HoldKind, hold};
-use super::{BundleView, Memory, Place};
+use super::{BundleView, ClusterBundle, Memory};
 use crate::planner::guard::{Losses, Queued};
+use crate::planner::rollout::{self, Places, Sight, Wait};
 use crate::planner::{self, Around};
 use crate::source::window::Gate;
-use crate::state::rollout::{self, Places, Rollout, Said, Sight, Wait, title};
+use crate::state::rollout::{Place, Rollout, Said, State, title};
 use crate::state::{Bundle, Fleet};
 
 /// The places of clusters, worked out once for all that are shown.
@@ -67,7 +68,7 @@ impl<'a> Turns<'a> {
     }
 
     /// Why a rollout does not give a cluster its goal.
-    pub(super) fn hold(&self, place: &Place<'_>, view: &BundleView) -> Option<Hold> {
+    pub(super) fn hold(&self, place: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
         let rollout = place.bundle.rollout.as_deref().filter(|_| !view.is_at_goal)?;
         if place.bundle.next.is_some() && place.bundle.has_goal(place.known.number) {
             return Some(behind_next(place, rollout));
@@ -118,7 +119,7 @@ impl<'a> Turns<'a> {
     }
 
     /// Objects go over between the bundle and another one, whose newer goal has not set out.
-    pub(super) fn behind_queued(&self, memory: &impl Memory, place: &Place<'_>) -> Option<Hold> {
+    pub(super) fn behind_queued(&self, memory: &impl Memory, place: &ClusterBundle<'_>) -> Option<Hold> {
         let find = || {
             let mut queued = self.queued.borrow_mut();
             let queued = queued.get_or_insert_default();
@@ -139,7 +140,7 @@ impl<'a> Turns<'a> {
     }
 
     /// What to do about another bundle for which one waits in a cluster.
-    pub(super) fn why_not(&self, memory: &impl Memory, place: &Place<'_>, other: &str) -> String {
+    pub(super) fn why_not(&self, memory: &impl Memory, place: &ClusterBundle<'_>, other: &str) -> String {
         let mut missing = self.words_missing(memory, place.full, place.known.number).into_iter();
         match missing.find(|(asked, _)| self.is_crossed(memory, place.full, asked)) {
             Some((asked, wave)) => {
@@ -152,7 +153,7 @@ impl<'a> Turns<'a> {
     /// The wave of a bundle that a cluster is in, where that comes later and needs a word.
     fn unasked(&self, name: &str, cluster: u32) -> Option<u32> {
         let bundle = self.fleet.bundles.get(name)?;
-        let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.state == rollout::State::Running)?;
+        let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.state == State::Running)?;
         let places = self.places(name, bundle, rollout);
         let (place, _) = places.iter().find(|(_, members)| members.contains(cluster))?;
         let comes_later = !rollout.has_passed(place) && rollout.at.as_ref() != Some(place);
@@ -244,7 +245,7 @@ fn held_back(bundle: &str, (release, said_by): &(Digest, Said)) -> Hold {
 }
 
 /// A cluster has what its rollout brings, and Git wants something else by now.
-fn behind_next(place: &Place<'_>, rollout: &Rollout) -> Hold {
+fn behind_next(place: &ClusterBundle<'_>, rollout: &Rollout) -> Hold {
     let bundle = place.full;
     if let Some(pinned) = &place.bundle.pinned {
         return held_back(bundle, pinned);
@@ -289,7 +290,7 @@ fn words(bundle: &str, rollout: &Rollout, wait: &Wait, now_millis: u64) -> (Hold
             (HoldKind::Slot, format!("it waits for a slot: {slots} at a time, and as many are under way"))
         }
         Wait::Approval { wave: number } => {
-            let place = rollout::Place { wave: *number, group: String::new() };
+            let place = Place { wave: *number, group: String::new() };
             let name = title(policy, &place);
             (HoldKind::Approval, format!("{name} {}", approve(bundle, rollout)))
         }

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use globset::Glob;
 use proto_model::{Digest, limits, name};
 
-use super::{Answer, Audit, Fleet, Refused, Request, TokenState, stored_text};
-use crate::planner::guard;
+use super::{Answer, Audit, Fleet, Refused, Request, TokenState, held, held_digest, stored_text};
 use crate::source::selector::check_label;
 use crate::state::command::{Act, Deed, Token};
 use crate::state::rollout::Said;
@@ -193,8 +192,8 @@ impl Fleet {
 
     fn approve_deletions(&mut self, bundle: &str, shown: Digest) -> Result<String, Refused> {
         let known = self.bundles.get(bundle).ok_or_else(|| Refused::unknown("bundle", bundle))?;
-        let held = guard::held(self, known);
-        if held.is_empty() || guard::held_digest(&held) != shown {
+        let held = held(self, known);
+        if held.is_empty() || held_digest(&held) != shown {
             return Err(Refused::Because(format!(
                 "what the guard holds of {bundle} has changed since it was shown; look again with `drover explain`"
             )));

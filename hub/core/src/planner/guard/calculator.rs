@@ -8,8 +8,7 @@ use std::sync::Arc;
 
 use proto_model::Identity;
 
-use super::loss::{Identities, Loss};
-use super::{Facts, identities};
+use super::{Facts, Identities, Loss, identities};
 use crate::state::{Bundle, Fleet};
 
 /// Works out losses of many clusters: most bundles name their objects alike everywhere, so that

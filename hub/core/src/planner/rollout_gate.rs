@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use proto_model::Digest;
 use roaring::RoaringBitmap;
 
-use super::around::{Around, Windowed};
-use super::draft::Draft;
-use super::standing::Standing;
+use super::bundle_plan::Draft;
+use super::cluster_index::Standing;
+use super::inputs::{Around, Windowed};
 use crate::planner::guard::Facts;
+use crate::planner::rollout::{self, Candidate, Look, Places, Sight};
 use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::command::Pair;
-use crate::state::rollout::{self, Candidate, Look, Places, Sight};
 use crate::state::{Bundle, Fleet};
 
 /// What the rollout of a draft's bundle says, and whose windows are open; `None` where its clusters move at once.

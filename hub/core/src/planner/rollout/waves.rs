@@ -4,20 +4,10 @@ use std::collections::BTreeMap;
 
 use proto_model::Digest;
 use roaring::RoaringBitmap;
-use serde::{Deserialize, Serialize};
 
 use crate::source::catalog::Amount;
 use crate::source::catalog::spec::RolloutPolicySpec;
-
-/// A group of a wave; waves without `groupBy` have one, without a name. They go in this order.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Place {
-    /// The wave, by its place in the policy. Behind the last stand the clusters that match none.
-    pub wave: u32,
-    /// The value of the label that the wave is grouped by; empty where a cluster has none.
-    pub group: String,
-}
+use crate::state::rollout::Place;
 
 /// A cluster as waves see it.
 #[derive(Clone, Copy, Debug)]

@@ -4,62 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::annotations::Prune;
 use proto_model::{GroupKind, Identity, Permit, assign};
-use serde::{Deserialize, Serialize};
 
 use crate::source::catalog::Guard;
-
-/// What a pair gives a cluster, after binding.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Identities {
-    /// The objects, and what becomes of each that is named no more.
-    pub objects: BTreeMap<Identity, Prune>,
-    /// Whether all of them stay when the bundle goes.
-    pub orphans: bool,
-}
-
-/// The identities as they are stored.
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Stored {
-    orphans: bool,
-    objects: Vec<(Identity, Prune)>,
-}
-
-impl Identities {
-    /// The bytes of a body, JSON.
-    #[must_use]
-    pub fn encode(&self) -> Vec<u8> {
-        let objects = self.objects.iter().map(|(identity, prune)| (identity.clone(), *prune)).collect();
-        // Writing plain data to memory has no way to fail; an empty body would not decode.
-        serde_json::to_vec(&Stored { orphans: self.orphans, objects }).unwrap_or_default()
-    }
-
-    /// Reads what [`Identities::encode`] wrote; `None` where it is something else.
-    #[must_use]
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let Stored { orphans, objects } = serde_json::from_slice(bytes).ok()?;
-        Some(Self { objects: objects.into_iter().collect(), orphans })
-    }
-
-    /// Takes in what another cluster told of the same content. Whatever one of them leaves out is counted all the same, and
-    /// where they differ somebody is asked.
-    pub fn join(&mut self, other: &Self) {
-        self.orphans &= other.orphans;
-        for (identity, prune) in &other.objects {
-            let own = self.objects.entry(identity.clone()).or_insert(*prune);
-            if own != prune {
-                *own = Prune::Confirm;
-            }
-        }
-    }
-}
-
-impl FromIterator<Identity> for Identities {
-    /// Objects that go when they are named no more.
-    fn from_iter<T: IntoIterator<Item = Identity>>(all: T) -> Self {
-        Self { objects: all.into_iter().map(|one| (one, Prune::default())).collect(), orphans: false }
-    }
-}
+use crate::state::Identities;
 
 /// What a move takes away.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,15 +1,23 @@
 //! What comes next in a rollout, and why a cluster waits.
 
+mod lint;
+#[cfg(test)]
+mod tests;
+mod waves;
+
 use std::borrow::Cow;
 use std::ops::Bound;
 
 use proto_model::limits;
 use roaring::RoaringBitmap;
 
-use super::{Place, Places, Rollout, Said, State, Step, at_least_one};
+pub use lint::notes;
+pub use waves::{Candidate, Places, Waves, at_least_one, by_wave, places};
+
 use crate::source::catalog::spec::{Offline, OnFailure, RolloutPolicySpec, Wave};
 use crate::source::catalog::{Amount, Span};
 use crate::state::command::Bits;
+use crate::state::rollout::{Place, Rollout, Said, State, Step};
 
 /// What is seen of the clusters of one bundle. Sets of cluster numbers.
 #[derive(Clone, Copy, Debug)]

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use proto_model::Digest;
+
 use super::*;
 
 const MINUTE: u64 = 60_000;

@@ -13,11 +13,11 @@ use proto_model::variant::{Dependency, Until};
 use proto_model::{Digest, Health};
 use roaring::RoaringBitmap;
 
-use super::pace::place;
-use super::standing::{Standing, put};
+use super::cluster_index::{Standing, put};
+use super::rollout::{Places, Waves, by_wave};
+use super::rollout_gate::place;
 use crate::planner::guard::{Facts, Losses, Queued, differences};
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::rollout::{Places, Waves, by_wave};
 use crate::state::{Bundle, Fleet};
 
 /// What is known of the clusters of all bundles that were planned.

@@ -6,12 +6,11 @@ use std::sync::{Arc, OnceLock};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use crate::leader::liveness::Heard;
+use super::rollout::{Places, Waves, by_wave};
 use crate::source::catalog::Catalog;
 use crate::source::catalog::spec::{RolloutPolicySpec, Wave, Window, Windows};
 use crate::source::window::{self, Gate};
 use crate::state::Fleet;
-use crate::state::rollout::{Places, Waves, by_wave};
 
 /// What the leader sees beside the log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -26,6 +25,20 @@ pub struct Around {
     /// Follows from `maintenance` and `minute`. Reading a schedule costs more than all else that follows from a report.
     #[serde(skip)]
     gates: Arc<OnceLock<Gates>>,
+}
+
+/// The leader's view of which spokes are connected.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Heard {
+    /// Clusters without a stream.
+    pub away: RoaringBitmap,
+    /// Disconnected for longer than the grace period, or never connected.
+    pub silent: RoaringBitmap,
+    /// The subset of `offline` that never enrolled.
+    #[serde(default)]
+    pub unjoined: RoaringBitmap,
+    /// Whether the hub itself may be the cause of the disconnections.
+    pub is_impaired: bool,
 }
 
 /// Maintenance windows, and the clusters that name them.

@@ -8,13 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_model::{Digest, Permit, limits};
 use roaring::RoaringBitmap;
 
-use super::around::Around;
-use super::draft::Draft;
+use super::bundle_plan::Draft;
+use super::inputs::Around;
+use super::rollout;
 use crate::planner::guard::{self, Facts};
 use crate::source::catalog::Guard;
 use crate::state::Fleet;
 use crate::state::command::{Bits, Pair};
-use crate::state::rollout::{self, Rollout, State};
+use crate::state::rollout::{Rollout, State};
 
 /// Moves to what has proved itself.
 #[derive(Clone, Debug, Default)]

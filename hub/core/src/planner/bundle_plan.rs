@@ -6,12 +6,13 @@ use std::sync::Arc;
 use proto_model::Permit;
 use roaring::RoaringBitmap;
 
-use super::meanwhile::Meanwhile;
-use super::survey::Members;
+use super::fallback::Meanwhile;
+use super::index::Members;
+use super::rollout::Bounds;
 use crate::planner::guard::Loss;
 use crate::source::catalog::Guard;
 use crate::state::command::{Bits, BundleMoves};
-use crate::state::rollout::{Bounds, Place, State, Step};
+use crate::state::rollout::{Place, State, Step};
 use crate::state::{Bundle, Fleet, ROLLOUT_LEVEL};
 
 /// How a bundle that has its turn in a cluster takes another one along. Two that wait for each other would wait for ever.

@@ -2,9 +2,10 @@
 
 use roaring::RoaringBitmap;
 
-use super::{Candidate, Place, places, title};
+use super::{Candidate, places};
 use crate::source::catalog::Amount;
 use crate::source::catalog::spec::{RolloutPolicySpec, Window, Windows};
+use crate::state::rollout::{Place, title};
 
 /// Clusters that are named in one note; the rest are counted.
 const NAMED_MAX: usize = 5;
