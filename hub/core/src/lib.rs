@@ -1,7 +1,13 @@
-//! The hub's decisions, as pure functions of values: what Git declares, what every cluster should
-//! run, how the fleet moves there, and what people see of it.
+//! The hub's decision logic, as pure functions.
 //!
-//! No tokio, clock, file, network or randomness; time comes in as a value.
+//! - [`source`] parses a Git tree, and [`desired`] computes each cluster's goal from it.
+//! - [`state`] is the replicated state and the log entries that change it. It imports none of the modules below.
+//! - [`planner`] decides which clusters receive their goal next.
+//! - [`leader`] batches commands, reports and plans into log entries.
+//! - [`sync`] runs the hub's side of a spoke's stream.
+//! - [`status`] derives the views for operators, and [`simulate`] dry-runs a rollout.
+//!
+//! The crate uses no async runtime, clock, file, network or randomness. Callers pass in the time.
 
 pub mod desired;
 pub mod leader;

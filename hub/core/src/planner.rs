@@ -1,10 +1,12 @@
-//! The planner: from one state of the fleet to the moves that bring clusters to their goals.
+//! The planner: computes the moves that bring clusters to their goals. A move assigns one cluster its goal for one
+//! bundle.
 //!
-//! A pure function of (Fleet, facts about bodies, what the leader sees around, time). Rollouts pace the moves of bundles
-//! that have a policy; of others all clusters move at once. What the guard holds stays where it is.
+//! Planning is a pure function of `Fleet`, facts about stored bodies, connectivity and time. A bundle with a rollout
+//! policy moves wave by wave; any other moves in all clusters at once. Moves that the deletion guard holds are left
+//! out.
 //!
-//! **Invariant:** what goes over from one bundle to another is never deleted and made anew: the bundle that loses it
-//! moves with the one that takes it over, in one entry, or after it, and never before.
+//! **Invariant:** an object that is transferred between bundles is never deleted and recreated. The previous owner
+//! moves in the same entry as the new owner or later, never earlier.
 
 mod bundle_plan;
 mod cluster_index;
@@ -36,185 +38,190 @@ pub use index::Survey;
 pub use inputs::{Around, Heard, Maintenance, maintenance};
 pub use rollout_gate::{can_go_back, places};
 
-/// What the planner proposes, from one revision of Fleet.
+/// The planner's output for one revision of `Fleet`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Moves {
-    /// The revision that they were made from; they take effect on no other.
+    /// The moves are valid only at this revision.
     pub parent: u64,
-    /// Moves and holds of bundles; those of one group go into one entry. Bundles without any are left out.
+    /// Moves and holds; each inner list must go into a single entry. Bundles without changes are omitted.
     pub groups: Vec<Vec<BundleMoves>>,
-    /// Bundles that wait in some cluster for another one to take objects over, or for a body, which may be another one's:
-    /// to be planned again with each change.
+    /// Bundles that wait for a transfer or a missing body. They must be planned again after every change.
     pub waiting: BTreeSet<String>,
-    /// Bundles that time alone changes something of, and when. Fleet time, in milliseconds.
+    /// The fleet time at which each bundle must be planned again, for a soak or deadline.
     pub again_at_millis: BTreeMap<String, u64>,
 }
 
-/// Plans the bundles in `dirty`. Planning all bundles gives the same moves for those that are
-/// dirty, and none for the others. What was worked out for a plan before makes this one faster, and not another.
+/// Plans the bundles in `dirty`. Planning all bundles gives the same moves for these and none for the others. The index
+/// only speeds planning up; it never changes the result.
 pub fn plan<'a>(
-    survey: &mut Survey,
+    index: &mut Survey,
     fleet: &Fleet,
     facts: &impl Facts,
     hub: &Guard,
-    around: &Around,
+    inputs: &Around,
     dirty: impl IntoIterator<Item = &'a String>,
 ) -> Moves {
     if fleet.recovery.is_some() {
         return Moves { parent: fleet.revision, ..Moves::default() };
     }
-    let (mut drafts, mut waiting) = drafts(survey, fleet, facts, hub, dirty);
-    handover::wait(&mut drafts);
-    let mut again_at_millis = take_turns(fleet, (facts, hub), (around, &survey.standing), &mut drafts);
-    while hold_fleet_wide(fleet, facts, hub, &mut drafts) {
-        handover::wait(&mut drafts);
-        again_at_millis = take_turns(fleet, (facts, hub), (around, &survey.standing), &mut drafts);
+    let (mut plans, mut waiting) = drafts(index, fleet, facts, hub, dirty);
+    handover::wait(&mut plans);
+    let mut again_at_millis = take_turns(fleet, (facts, hub), (inputs, &index.standing), &mut plans);
+    while hold_fleet_wide(fleet, facts, hub, &mut plans) {
+        handover::wait(&mut plans);
+        again_at_millis = take_turns(fleet, (facts, hub), (inputs, &index.standing), &mut plans);
     }
-    handover::wait(&mut drafts);
-    let groups = handover::groups(&mut drafts);
+    handover::wait(&mut plans);
+    let groups = handover::groups(&mut plans);
     let moves = groups.into_iter().map(|group| {
-        let members: Vec<&Draft<'_>> = group.into_iter().filter_map(|at| drafts.get(at)).collect();
+        let members: Vec<&Draft<'_>> = group.into_iter().filter_map(|at| plans.get(at)).collect();
         let clusters = chunk(&members);
-        let moves =
-            members.iter().map(|draft| draft.moves(fleet.level, hub, &clusters)).filter(|moves| is_news(fleet, moves));
+        let moves = members
+            .iter()
+            .map(|bundle_plan| bundle_plan.moves(fleet.level, hub, &clusters))
+            .filter(|moves| is_news(fleet, moves));
         moves.collect::<Vec<_>>()
     });
-    waiting.extend(drafts.iter().filter(|draft| draft.hangs_on_others()).map(|draft| draft.name.to_owned()));
+    waiting.extend(
+        plans.iter().filter(|bundle_plan| bundle_plan.hangs_on_others()).map(|bundle_plan| bundle_plan.name.to_owned()),
+    );
     let groups = moves.filter(|group| !group.is_empty()).collect();
     Moves { parent: fleet.revision, groups, waiting, again_at_millis }
 }
 
-/// What is known of the moves of bundles, and of those that take objects over from them; and the names of those for which a
-/// body is missing.
+/// Builds the initial plans of the dirty bundles and of the bundles that take objects over from them. Also returns the
+/// names of bundles that lack a body.
 fn drafts<'a, 'b>(
-    survey: &mut Survey,
+    index: &mut Survey,
     fleet: &'a Fleet,
     facts: &impl Facts,
     hub: &Guard,
     dirty: impl IntoIterator<Item = &'b String>,
 ) -> (Vec<Draft<'a>>, BTreeSet<String>) {
-    let (mut drafts, mut lost) = (Vec::new(), Losses::new(fleet, facts));
-    let (mut partial, mut seen) = (BTreeSet::new(), BTreeSet::new());
+    let (mut plans, mut calculator) = (Vec::new(), Losses::new(fleet, facts));
+    let (mut partial, mut observed) = (BTreeSet::new(), BTreeSet::new());
     let mut names: Vec<String> = dirty.into_iter().cloned().collect();
-    survey.follow(fleet, facts);
+    index.follow(fleet, facts);
     while let Some(name) = names.pop() {
-        // An old goal would bring back what was left behind.
+        // A goal from before a hub recovery would redeploy old content.
         let known = fleet.bundles.get_key_value(&name).filter(|(_, bundle)| !bundle.stale);
-        let Some((name, bundle)) = known.filter(|_| seen.insert(name)) else { continue };
-        let members = survey.members(name, bundle, &mut lost);
-        let mut draft = Draft::new(name, bundle, members);
-        let able =
-            &draft.members.off - barred(survey, fleet, name, bundle) - draft.members.unsupported(&survey.standing);
-        draft.losses = lost.of(name, bundle, &able & &draft.members.losing);
-        let told: RoaringBitmap = draft.losses.keys().copied().collect();
-        draft.open = (&able - &draft.members.losing - &draft.members.blind) | told;
-        if draft.open != able {
+        let Some((name, bundle)) = known.filter(|_| observed.insert(name)) else { continue };
+        let members = index.members(name, bundle, &mut calculator);
+        let mut bundle_plan = Draft::new(name, bundle, members);
+        let eligible = &bundle_plan.members.off
+            - barred(index, fleet, name, bundle)
+            - bundle_plan.members.unsupported(&index.standing);
+        bundle_plan.losses = calculator.of(name, bundle, &eligible & &bundle_plan.members.losing);
+        let with_removals: RoaringBitmap = bundle_plan.losses.keys().copied().collect();
+        bundle_plan.open = (&eligible - &bundle_plan.members.losing - &bundle_plan.members.blind) | with_removals;
+        if bundle_plan.open != eligible {
             partial.insert(name.clone());
         }
-        names.extend(draft.losses.values().flat_map(|loss| &loss.waits).cloned());
-        // Also once all waves are done: whoever followed may be well, or late, and who was set aside may be back.
-        let goes_on = |rollout: &Arc<Rollout>| rollout.counts_time() || !rollout.aside.is_empty();
-        let has_rollout = bundle.rollout.as_ref().is_some_and(goes_on);
-        if draft.open.is_empty() && bundle.held.is_empty() && !has_rollout {
+        names.extend(bundle_plan.losses.values().flat_map(|removals| &removals.waits).cloned());
+        // Also after the last wave: clusters that catch up can change health, and deferred clusters can reconnect.
+        let is_active = |rollout: &Arc<Rollout>| rollout.counts_time() || !rollout.aside.is_empty();
+        let has_rollout = bundle.rollout.as_ref().is_some_and(is_active);
+        if bundle_plan.open.is_empty() && bundle.held.is_empty() && !has_rollout {
             continue;
         }
-        draft.blocked = survey.blocked(&draft.members, &mut lost);
-        draft.held = guard::guarded(bundle, hub, &draft.losses, fleet.at_unix_millis).into_iter().collect();
-        draft.held |= guard::doubted(fleet, facts, (name, bundle), &draft.losses);
-        // A bundle that left Git together with the declaration of a cluster (an emptied repository) goes from it when an
-        // operator says so. So does one that a cluster said to have after a recovery, and that nobody wants there: it may be
-        // what the hub forgot.
-        let mut asks = &survey.standing.undeclared | (&bundle.found.0 - &draft.members.wanted);
-        asks &= &draft.open;
-        draft.held.extend(asks.iter().filter(|cluster| !guard::is_approved(bundle, *cluster)));
-        for (_, clusters) in survey.queued.awaited(fleet, facts, name, bundle) {
-            draft.late |= clusters & &draft.open;
+        bundle_plan.blocked = index.blocked(&bundle_plan.members, &mut calculator);
+        bundle_plan.held = guard::guarded(bundle, hub, &bundle_plan.losses, fleet.at_unix_millis).into_iter().collect();
+        bundle_plan.held |= guard::doubted(fleet, facts, (name, bundle), &bundle_plan.losses);
+        // Two removals always need approval: a bundle that left Git together with the cluster's declaration, as in an
+        // emptied repository, and a bundle that a cluster reported after a recovery but has no goal for, which the hub
+        // may have forgotten.
+        let mut needs_approval = &index.standing.undeclared | (&bundle.found.0 - &bundle_plan.members.wanted);
+        needs_approval &= &bundle_plan.open;
+        bundle_plan.held.extend(needs_approval.iter().filter(|cluster| !guard::is_approved(bundle, *cluster)));
+        for (_, clusters) in index.queued.awaited(fleet, facts, name, bundle) {
+            bundle_plan.late |= clusters & &bundle_plan.open;
         }
-        // Nobody is asked to let go what is not going to be deleted.
-        draft.held -= &draft.late;
-        drafts.push(draft);
+        // Do not ask for approval to delete objects that will be transferred.
+        bundle_plan.held -= &bundle_plan.late;
+        plans.push(bundle_plan);
     }
-    // Whoever asked first, the plan is the same.
-    drafts.sort_by_key(|draft| draft.name);
-    (drafts, partial)
+    // Make the result independent of the order of `dirty`.
+    plans.sort_by_key(|bundle_plan| bundle_plan.name);
+    (plans, partial)
 }
 
-/// Clusters that keep what they have of a bundle, whatever its goal: their declaration is gone, they are suspended, or they
-/// have not said since a recovery what they hold.
-fn barred(survey: &Survey, fleet: &Fleet, name: &str, bundle: &Bundle) -> RoaringBitmap {
-    let standing = &survey.standing;
-    let mut barred = standing.uncounted.clone();
+/// Clusters that keep their assignment whatever the goal: undeclared, suspended, or not resynchronized since a
+/// recovery.
+fn barred(index: &Survey, fleet: &Fleet, name: &str, bundle: &Bundle) -> RoaringBitmap {
+    let cluster_index = &index.standing;
+    let mut barred = cluster_index.uncounted.clone();
     if bundle.declared {
-        barred |= &standing.undeclared;
+        barred |= &cluster_index.undeclared;
     }
     let suspended = fleet.suspensions.keys().filter(|cluster| fleet.suspension(cluster, name).is_some());
     barred.extend(suspended.filter_map(|cluster| Some(fleet.clusters.get(cluster)?.number)));
     barred
 }
 
-/// Which clusters may move now, as rollouts and the ties between bundles have it, and when to ask again.
+/// Decides which clusters may move now, given rollouts and transfers between bundles. Returns when to plan each bundle
+/// again.
 fn take_turns(
     fleet: &Fleet,
-    with: (&impl Facts, &Guard),
-    seen: (&Around, &Standing),
-    drafts: &mut [Draft<'_>],
+    guard_context: (&impl Facts, &Guard),
+    observed: (&Around, &Standing),
+    plans: &mut [Draft<'_>],
 ) -> BTreeMap<String, u64> {
     loop {
-        let again = pace(fleet, with, seen, drafts);
-        handover::go_along(drafts);
-        // Who has to stay takes nobody's slot.
-        let mut is_news = false;
-        for draft in &mut *drafts {
-            is_news |= draft.wait_where_it_stays();
+        let again = pace(fleet, guard_context, observed, plans);
+        handover::go_along(plans);
+        // A cluster that cannot move must not use up a slot, so evaluate again without it.
+        let mut changed = false;
+        for bundle_plan in &mut *plans {
+            changed |= bundle_plan.wait_where_it_stays();
         }
-        if !is_news {
+        if !changed {
             return again;
         }
     }
 }
 
-/// Lets rollouts say which clusters may move now, and when to ask them again.
+/// Evaluates each bundle's rollout, and returns when to evaluate it again.
 fn pace(
     fleet: &Fleet,
-    with: (&impl Facts, &Guard),
-    seen: (&Around, &Standing),
-    drafts: &mut [Draft<'_>],
+    guard_context: (&impl Facts, &Guard),
+    observed: (&Around, &Standing),
+    plans: &mut [Draft<'_>],
 ) -> BTreeMap<String, u64> {
     let mut again = BTreeMap::new();
-    for draft in drafts {
-        let Some((look, in_window)) = rollout_gate::look(seen, draft) else { continue };
-        again.extend(look.again_at_millis.map(|at| (draft.name.to_owned(), at)));
-        draft.meanwhile = fallback::meanwhile(fleet, with, seen.0, draft, &look.start);
-        (draft.start, draft.steps) = (Some(look.start), look.steps);
-        (draft.bounds, draft.in_window) = (look.bounds, in_window);
+    for bundle_plan in plans {
+        let Some((evaluation, in_window)) = rollout_gate::look(observed, bundle_plan) else { continue };
+        again.extend(evaluation.again_at_millis.map(|at| (bundle_plan.name.to_owned(), at)));
+        bundle_plan.meanwhile = fallback::meanwhile(fleet, guard_context, observed.0, bundle_plan, &evaluation.start);
+        (bundle_plan.start, bundle_plan.steps) = (Some(evaluation.start), evaluation.steps);
+        (bundle_plan.bounds, bundle_plan.in_window) = (evaluation.bounds, in_window);
     }
     again
 }
 
-/// The clusters in which bundles of one group move with the next entry.
+/// The clusters in which a group of bundles moves in the next entry.
 fn chunk(group: &[&Draft<'_>]) -> RoaringBitmap {
-    let all = group.iter().fold(RoaringBitmap::new(), |all, draft| all | draft.free());
+    let all = group.iter().fold(RoaringBitmap::new(), |all, bundle_plan| all | bundle_plan.free());
     all.into_iter().take((limits::MOVES_PER_ENTRY_MAX / group.len().max(1)).max(1)).collect()
 }
 
-/// The hub-wide guard: where all that would go now is more than the fleet may lose in a day, every
-/// move that takes something away is held. Whether that is news. What waits for its turn counts when that comes.
-fn hold_fleet_wide(fleet: &Fleet, facts: &impl Facts, hub: &Guard, drafts: &mut [Draft<'_>]) -> bool {
-    let open = |draft: &Draft<'_>| {
-        let losers = draft.losers().filter(|(cluster, _)| !guard::is_approved(draft.bundle, *cluster));
-        losers.map(|(cluster, loss)| (cluster, loss.counted)).collect::<Vec<_>>()
+/// The fleet-wide guard: if this plan would exceed the fleet's daily deletion limit, holds every move with counted
+/// deletions and returns true. Moves of later waves are counted when their wave runs.
+fn hold_fleet_wide(fleet: &Fleet, facts: &impl Facts, hub: &Guard, plans: &mut [Draft<'_>]) -> bool {
+    let unapproved = |bundle_plan: &Draft<'_>| {
+        let deleting = bundle_plan.losers().filter(|(cluster, _)| !guard::is_approved(bundle_plan.bundle, *cluster));
+        deleting.map(|(cluster, removals)| (cluster, removals.counted)).collect::<Vec<_>>()
     };
-    let counted: u64 = drafts.iter().flat_map(open).map(|(_, counted)| counted).sum();
+    let counted: u64 = plans.iter().flat_map(unapproved).map(|(_, counted)| counted).sum();
     if counted == 0 {
         return false;
     }
-    let lately = guard::fleet_deleted_lately(fleet, fleet.at_unix_millis);
-    if lately + counted <= guard::fleet_allowance(fleet, hub, facts) {
+    let recent = guard::fleet_deleted_lately(fleet, fleet.at_unix_millis);
+    if recent + counted <= guard::fleet_allowance(fleet, hub, facts) {
         return false;
     }
-    for draft in drafts {
-        let more = open(draft).into_iter().filter(|(_, counted)| *counted > 0);
-        draft.held.extend(more.map(|(cluster, _)| cluster));
+    for bundle_plan in plans {
+        let more = unapproved(bundle_plan).into_iter().filter(|(_, counted)| *counted > 0);
+        bundle_plan.held.extend(more.map(|(cluster, _)| cluster));
     }
     true
 }

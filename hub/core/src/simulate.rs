@@ -1,7 +1,7 @@
-//! What a change would do, played through in virtual time with the hub's own planner.
+//! Dry-runs a rollout in virtual time, with the hub's own planner.
 //!
-//! The fleet that it begins with runs something else of every bundle, Applied and Healthy. Clusters that are given something
-//! new get well on it after a while, fail if they are told to, and say nothing where they are dark. Who must agree agrees.
+//! Every cluster starts Applied and Healthy on placeholder content. An updated cluster reports Healthy after a short
+//! delay, unless it is configured to fail or to be offline. Approvals are granted immediately.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,109 +24,95 @@ use crate::status;
 
 mod status_source;
 
-use status_source::Desk;
+use status_source::SimulatedStatus;
 
-/// The source that everything is from.
 const SOURCE: &str = "main";
-/// A cluster is well on new content after so many seconds, at least and at most.
+/// The minimum and maximum time that a cluster takes to become healthy.
 const WELL_SECS: (u64, u64) = (10, 90);
-/// Where nothing but windows is waited for, time goes on in such steps, in milliseconds.
+/// The time step while only maintenance windows are awaited.
 const STEP_MILLIS: u64 = 600_000;
-/// What takes longer has no end, in milliseconds.
+/// A rollout that takes longer is reported as stuck.
 const LONGEST_MILLIS: u64 = 30 * 86_400_000;
 
-/// A cluster of the fleet.
 #[derive(Clone, Debug, Default)]
 pub struct Site {
-    /// Its labels.
     pub labels: BTreeMap<String, String>,
-    /// When it may be touched; empty: always.
+    /// Empty: the cluster may be updated at any time.
     pub maintenance: Vec<Window>,
-    /// Whether it is dark.
     pub is_dark: bool,
-    /// Whether it does not get well on anything new.
+    /// Whether the cluster becomes Degraded on any new content.
     pub fails: bool,
 }
 
-/// What is wanted of one bundle.
+/// The new goal and rollout policy of one bundle.
 #[derive(Clone, Debug)]
 pub struct Change {
-    /// How it reaches the clusters.
     pub policy: Arc<RolloutPolicySpec>,
-    /// What clusters should run, by name.
+    /// Each pair with the names of its clusters.
     pub goal: Vec<(Pair, Vec<String>)>,
 }
 
-/// A change, and the fleet that it meets.
 #[derive(Clone, Debug, Default)]
 pub struct Play {
-    /// The clusters, by name.
     pub clusters: BTreeMap<String, Site>,
-    /// The bundles, by full name.
+    /// By full bundle name.
     pub bundles: BTreeMap<String, Change>,
-    /// What is known of the bodies that they name.
+    /// Metadata of the variants and variables that the goals refer to.
     pub facts: Shelf,
-    /// Other seeds let clusters get well in another order.
+    /// Varies the order in which clusters become healthy.
     pub seed: u64,
-    /// When it begins, in milliseconds since 1970: windows depend on that.
+    /// Determines when maintenance windows open.
     pub start_unix_millis: u64,
 }
 
-/// Something that happens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// After how many milliseconds.
+    /// Time since the start.
     pub at_millis: u64,
-    /// Full name of the bundle.
     pub bundle: String,
-    /// What.
     pub message: String,
 }
 
-/// How it ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// What happens, in order.
     pub events: Vec<Event>,
-    /// After how many milliseconds.
+    /// Time since the start.
     pub ended_millis: u64,
-    /// Why it does not come to its end; `None`: it does.
+    /// The reason why the rollout did not complete, if it did not.
     pub stopped: Option<String>,
-    /// Clusters that should have something new, of all bundles together.
+    /// The number of clusters to update, summed over all bundles.
     pub wanted: u64,
-    /// Those of them that have it.
+    /// The number of those that were updated.
     pub reached: u64,
 }
 
-/// Plays a change through.
-///
-/// # Errors
-/// The hub would refuse it.
-pub fn simulate(play: Play) -> Result<Outcome, Refused> {
-    let mut stage = Stage::new(play)?;
+/// Runs a scenario. Fails if the hub would refuse one of its commands.
+pub fn simulate(scenario: Play) -> Result<Outcome, Refused> {
+    let mut simulation = Stage::new(scenario)?;
     let stopped = loop {
-        stage.settle()?;
-        stage.notice();
-        if stage.agree() {
+        simulation.settle()?;
+        simulation.notice();
+        if simulation.agree() {
             continue;
         }
-        if !stage.is_under_way() {
-            break stage.why_not();
+        if !simulation.is_under_way() {
+            break simulation.why_not();
         }
-        if !stage.pass() {
-            break Some(stage.why());
+        if !simulation.pass() {
+            break Some(simulation.why());
         }
     };
-    Ok(stage.end(stopped))
+    Ok(simulation.end(stopped))
 }
 
-/// What clusters had before has no objects here, so that going back to it would seem to delete all there is.
+/// A guard without limits. The placeholder content has no objects, so a rollback to it would look like deleting
+/// everything.
 fn anything() -> Guard {
     let all = Allowance { percent: Some(100), count: None };
     Guard { max_deleted_objects: all, max_emptied_clusters: all, protected_kinds: BTreeSet::new() }
 }
 
-/// What clusters run at first.
+/// The placeholder variant that clusters start with.
 fn before() -> Digest {
     Digest::of(b"before")
 }
@@ -134,12 +120,12 @@ fn before() -> Digest {
 struct Stage {
     fleet: Fleet,
     waiting: Waiting,
-    desk: Desk,
+    desk: SimulatedStatus,
     play: Play,
     maintenance: Arc<Maintenance>,
     heard: Heard,
     now: u64,
-    /// Clusters that will say something of a bundle, and when.
+    /// Pending reports, as (time, cluster, bundle).
     due: BTreeSet<(u64, String, String)>,
     told: BTreeSet<(String, String)>,
     events: Vec<Event>,
@@ -147,16 +133,16 @@ struct Stage {
 }
 
 impl Stage {
-    fn new(mut play: Play) -> Result<Self, Refused> {
+    fn new(mut scenario: Play) -> Result<Self, Refused> {
         let before = Pair { variant: before(), variables: Variables::default().digest() };
-        play.facts.add_variant(before.variant, VariantMeta::new(&Settings::default(), Vec::new()));
-        play.facts.add_variables(before.variables, Arc::new(Variables::default()));
-        let dark = play.clusters.iter().filter(|(_, site)| site.is_dark).map(|(name, _)| name.clone()).collect();
-        let mut stage = Self {
+        scenario.facts.add_variant(before.variant, VariantMeta::new(&Settings::default(), Vec::new()));
+        scenario.facts.add_variables(before.variables, Arc::new(Variables::default()));
+        let offline = scenario.clusters.iter().filter(|(_, site)| site.is_dark).map(|(name, _)| name.clone()).collect();
+        let mut simulation = Self {
             fleet: Fleet::new("simulation"),
             waiting: Waiting::new(),
-            desk: Desk { shelf: play.facts.clone(), dark, around: Around::default() },
-            play,
+            desk: SimulatedStatus { facts: scenario.facts.clone(), offline, around: Around::default() },
+            play: scenario,
             maintenance: Arc::default(),
             heard: Heard::default(),
             now: 0,
@@ -165,20 +151,20 @@ impl Stage {
             events: Vec::new(),
             acts: 0,
         };
-        stage.people()?;
-        let wanted: BTreeMap<String, Change> = stage.play.bundles.clone();
+        simulation.people()?;
+        let wanted: BTreeMap<String, Change> = simulation.play.bundles.clone();
         let first = |change: &Change| {
             let there = change.goal.iter().flat_map(|(_, clusters)| clusters).cloned().collect();
             Change { goal: vec![(before, there)], policy: Arc::clone(&change.policy) }
         };
-        stage.publish("before", wanted.iter().map(|(name, one)| (name.clone(), first(one))), false)?;
-        stage.due.clear();
-        stage.everybody_is_well()?;
-        stage.publish("after", wanted.into_iter(), true)?;
-        Ok(stage)
+        simulation.publish("before", wanted.iter().map(|(name, one)| (name.clone(), first(one))), false)?;
+        simulation.due.clear();
+        simulation.everybody_is_well()?;
+        simulation.publish("after", wanted.into_iter(), true)?;
+        Ok(simulation)
     }
 
-    /// The fleet: a source, and clusters that have joined.
+    /// Creates the source and enrolls the clusters.
     fn people(&mut self) -> Result<(), Refused> {
         self.waiting.push(Command::Source {
             source: SOURCE.into(),
@@ -212,8 +198,8 @@ impl Stage {
             windows.entry(&site.maintenance).or_default().extend(number(name));
         }
         self.maintenance = Arc::new(windows.into_iter().map(|(windows, all)| (windows.to_vec(), all)).collect());
-        let dark: RoaringBitmap = self.desk.dark.iter().filter_map(number).collect();
-        self.heard = Heard { away: dark.clone(), silent: dark, ..Heard::default() };
+        let offline: RoaringBitmap = self.desk.offline.iter().filter_map(number).collect();
+        self.heard = Heard { away: offline.clone(), silent: offline, ..Heard::default() };
         Ok(())
     }
 
@@ -221,12 +207,12 @@ impl Stage {
         &mut self,
         commit: &str,
         bundles: impl Iterator<Item = (String, Change)>,
-        is_paced: bool,
+        with_policy: bool,
     ) -> Result<(), Refused> {
         let number = |name: &String| self.fleet.clusters.get(name).map(|known| known.number);
         let wanted = bundles.map(|(name, change)| {
             let goal = change.goal.iter().map(|(pair, all)| (*pair, all.iter().filter_map(number).collect()));
-            let policy = Some(change.policy).filter(|_| is_paced);
+            let policy = Some(change.policy).filter(|_| with_policy);
             (name, Wanted { policy, goal: goal.collect(), guard: anything(), ..Wanted::default() })
         });
         let commit = commit.to_owned();
@@ -239,7 +225,7 @@ impl Stage {
         self.play.start_unix_millis + self.now
     }
 
-    /// Everything that waits goes into the log; whoever was given something says later how it is.
+    /// Applies all queued entries, and schedules a report for each updated cluster.
     fn settle(&mut self) -> Result<(), Refused> {
         let (minute, now) = (Some(self.unix_millis() / 60_000), self.unix_millis());
         self.waiting.look_around(&self.fleet, self.heard.clone(), Arc::clone(&self.maintenance), minute);
@@ -261,12 +247,12 @@ impl Stage {
         Ok(())
     }
 
-    /// Seconds, the same with the same seed.
+    /// The delay in seconds, deterministic for a seed.
     fn gets_well_after(&self, (cluster, bundle): &(String, String)) -> u64 {
         let digest = Digest::of_parts([&self.play.seed.to_be_bytes()[..], cluster.as_bytes(), bundle.as_bytes()]);
         let [first, second, ..] = digest.0;
         let policy = self.play.bundles.get(bundle).map(|change| &change.policy);
-        // A sound change is there in time.
+        // A good release becomes healthy within the deadline.
         let most = policy.map_or(WELL_SECS.1, |policy| (policy.deadline.secs / 2).clamp(1, WELL_SECS.1));
         let least = WELL_SECS.0.min(most - 1);
         least + u64::from(u16::from_be_bytes([first, second])) % (most - least)
@@ -310,12 +296,12 @@ impl Stage {
         }
     }
 
-    /// Writes down what changed.
+    /// Records events for the changes since the last call.
     fn notice(&mut self) {
         for view in status::rollouts(&self.fleet, &self.desk, &[]) {
             if let Some(last) = view.past.last().filter(|_| view.rollout.is_back) {
                 last.failed.iter().for_each(|one| self.tell(&view.bundle, format!("{} failed", one.0)));
-                self.tell(&view.bundle, "too many clusters failed: those that have it go back to what they had".into());
+                self.tell(&view.bundle, "too many clusters failed; rolling the updated clusters back".into());
                 continue;
             }
             if matches!(view.rollout.state, State::Aborted(_)) {
@@ -325,50 +311,52 @@ impl Stage {
                 let (name, size) = (&wave.title, wave.clusters);
                 match wave.stand {
                     Stand::UnderWay => {
-                        self.tell(&view.bundle, format!("{name} begins: {}", many(size, wave.slots)));
+                        self.tell(&view.bundle, format!("{name} starts: {}", many(size, wave.slots)));
                     }
-                    Stand::Soaks(_) => self.tell(&view.bundle, format!("{name} is well, and soaks")),
+                    Stand::Soaks(_) => self.tell(&view.bundle, format!("{name} is healthy and soaking")),
                     Stand::Done if wave.began_unix_millis > 0 => self.tell(&view.bundle, format!("{name} is done")),
                     Stand::Later | Stand::Approval | Stand::Stopped | Stand::Done => {}
                 }
-                let failed = wave.troubles.iter().filter(|trouble| trouble.has_failed);
+                let failed = wave.troubles.iter().filter(|problem| problem.has_failed);
                 failed.for_each(|one| self.tell(&view.bundle, format!("{} failed", one.cluster)));
             }
-            if let State::Failed(place) = &view.rollout.state {
-                let wave = title(&view.rollout.policy, place);
-                self.tell(&view.bundle, format!("it stops: too many clusters failed in {wave}"));
+            if let State::Failed(wave_group) = &view.rollout.state {
+                let wave = title(&view.rollout.policy, wave_group);
+                self.tell(&view.bundle, format!("the rollout stops: too many clusters failed in {wave}"));
             }
         }
     }
 
-    /// Agrees to what waits for somebody's word; whether anything did.
+    /// Grants all pending approvals, and returns whether there were any.
     fn agree(&mut self) -> bool {
         let views = status::rollouts(&self.fleet, &self.desk, &[]);
-        let asked =
+        let pending =
             views.iter().filter_map(|view| Some((view, view.waves.iter().find(|one| one.stand == Stand::Approval)?)));
-        let asked: Vec<_> =
-            asked.map(|(view, wave)| (view.bundle.clone(), view.rollout.goal, wave.wave, wave.title.clone())).collect();
-        for (bundle, goal, wave, title) in &asked {
-            self.tell(bundle, format!("{title} waits for somebody's word, and gets it"));
+        let pending: Vec<_> = pending
+            .map(|(view, wave)| (view.bundle.clone(), view.rollout.goal, wave.wave, wave.title.clone()))
+            .collect();
+        for (bundle, goal, wave, title) in &pending {
+            self.tell(bundle, format!("{title} needs approval (granted in this simulation)"));
             self.acts += 1;
-            let deed = Deed::Rollout { bundle: bundle.clone(), goal: *goal, order: Order::Approve { wave: *wave } };
-            let act = Act { request: format!("{}", self.acts), who: "somebody".into(), why: String::new(), deed };
-            // Nothing else waits here.
-            let _ = self.waiting.operate(act);
+            let action = Deed::Rollout { bundle: bundle.clone(), goal: *goal, order: Order::Approve { wave: *wave } };
+            let operator_request =
+                Act { request: format!("{}", self.acts), who: "simulation".into(), why: String::new(), deed: action };
+            // The queue is empty here, so it cannot be full.
+            let _ = self.waiting.operate(operator_request);
         }
-        !asked.is_empty()
+        !pending.is_empty()
     }
 
     fn is_under_way(&self) -> bool {
         self.fleet.bundles.values().any(|one| one.rollout.as_ref().is_some_and(|rollout| rollout.is_under_way()))
     }
 
-    /// Lets time pass until something happens; whether anything can.
+    /// Advances time to the next event, and returns false if there is none.
     fn pass(&mut self) -> bool {
         let next_report = self.due.first().map(|(at, ..)| *at);
         let is_running = self.fleet.bundles.values().filter_map(|one| one.rollout.as_ref());
         let is_running = is_running.into_iter().any(|rollout| rollout.state == State::Running);
-        // Where nobody goes on, clocks change nothing.
+        // Timers have no effect unless a rollout is running.
         let again =
             self.waiting.mind_clocks(&self.fleet, self.unix_millis(), self.now + 1).map(|left| self.now + left.max(1));
         let step = is_running.then_some(self.now + STEP_MILLIS);
@@ -391,36 +379,35 @@ impl Stage {
         true
     }
 
-    /// Whether a cluster has what is new of a bundle.
     fn has_new(&self, cluster: &str, bundle: &str) -> bool {
         let (known, one) = (self.fleet.clusters.get(cluster), self.fleet.bundles.get(bundle));
         let pair = known.zip(one).and_then(|(known, one)| self.fleet.assigned(one, known.number));
         pair.is_some_and(|pair| pair.variant != before())
     }
 
-    /// Why what came to its end is not what Git wants; `None`: it is.
+    /// The reason why a finished simulation did not reach the goal from Git, if it did not.
     fn why_not(&self) -> Option<String> {
-        let is_taken_back = |one: &Bundle| {
+        let is_rolled_back = |one: &Bundle| {
             one.rollout.as_ref().is_some_and(|one| one.is_back || matches!(one.state, State::Aborted(_)))
         };
-        let (name, _) = self.fleet.bundles.iter().find(|(_, one)| is_taken_back(one))?;
-        Some(format!("what failed of {name} was taken back, and is not tried again without a word"))
+        let (name, _) = self.fleet.bundles.iter().find(|(_, one)| is_rolled_back(one))?;
+        Some(format!("the failed release of {name} was rolled back and is not retried without `drover rollout retry`"))
     }
 
-    /// What keeps it from its end.
+    /// The reason why the rollout cannot progress.
     fn why(&self) -> String {
         for wave in status::rollouts(&self.fleet, &self.desk, &[]).iter().flat_map(|view| &view.waves) {
             let awaited: Vec<&str> =
                 wave.troubles.iter().filter(|one| one.is_awaited).map(|one| one.cluster.as_str()).collect();
             if !awaited.is_empty() {
-                return format!("{} waits for {}, which is not heard", wave.title, awaited.join(", "));
+                return format!("{} is waiting for offline clusters: {}", wave.title, awaited.join(", "));
             }
         }
         let clusters = status::clusters(&self.fleet, &self.desk, &[], &[]);
         let bundles = clusters.iter().flat_map(|cluster| cluster.bundles.iter().map(move |bundle| (cluster, bundle)));
         let holds = bundles.filter_map(|(cluster, bundle)| Some((&cluster.cluster, bundle.hold.as_ref()?)));
-        let mut words = holds.map(|(cluster, hold)| format!("{cluster}: {}", hold.message));
-        words.next().unwrap_or_else(|| "nothing goes on".into())
+        let mut message = holds.map(|(cluster, hold)| format!("{cluster}: {}", hold.message));
+        message.next().unwrap_or_else(|| "the rollout makes no progress".into())
     }
 
     fn end(self, stopped: Option<String>) -> Outcome {
@@ -431,17 +418,16 @@ impl Stage {
             reached +=
                 goal.iter().filter(|(cluster, pair)| bundle.assigned.get(*cluster) == Some(*pair)).count() as u64;
         }
-        // What stopped did so when the last thing happened.
+        // A stuck rollout ended at its last event.
         let last = self.events.last().map_or(self.now, |event| event.at_millis);
         let ended_millis = if stopped.is_some() { last } else { self.now };
         Outcome { events: self.events, ended_millis, stopped, wanted, reached }
     }
 }
 
-/// So many clusters, so many of them at a time.
 fn many(clusters: u64, slots: u64) -> String {
     match clusters {
-        1 => "one cluster".into(),
+        1 => "1 cluster".into(),
         _ if slots >= clusters => format!("{clusters} clusters at once"),
         _ => format!("{clusters} clusters, {slots} at a time"),
     }

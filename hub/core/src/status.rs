@@ -1,4 +1,4 @@
-//! What people see: Fleet and the memory of a replica, put together. Nothing here is stored.
+//! Status views for operators, derived from `Fleet` and a replica's unreplicated data. Nothing here is stored.
 
 mod hold;
 mod rollout;
@@ -20,158 +20,141 @@ use crate::planner::Around;
 use crate::planner::guard::Facts;
 use crate::state::{Bundle, Cluster, Fleet, Source};
 
-/// What a replica knows beside Fleet. All but the connections is told as far as it is known.
+/// A replica's unreplicated data. Everything except connections is optional.
 pub trait Memory: Facts {
-    /// The connection of a cluster; `None` where it was never attached to this replica.
+    /// `None` if the cluster never connected to this replica.
     fn connection(&self, cluster: &str) -> Option<Connection>;
-    /// The last report of a cluster and bundle.
     fn report(&self, _cluster: &str, _bundle: &str) -> Option<Arc<Report>> {
         None
     }
-    /// What went wrong with the last fetch of a source; `None` where it went well.
+    /// The error of a source's last fetch; `None` if it succeeded.
     fn source_error(&self, _source: &str) -> Option<String> {
         None
     }
-    /// When a source was last fetched with success, milliseconds since 1970.
+    /// The time of a source's last successful fetch.
     fn fetched_unix_millis(&self, _source: &str) -> Option<u64> {
         None
     }
-    /// Since when a bundle is reported to be in its present sync and health, milliseconds since
-    /// 1970. A report that says the same once more, after a restart of the spoke, changes nothing.
+    /// Since when a bundle has had its current sync and health. An identical report after a spoke restart does not
+    /// reset it.
     fn since_unix_millis(&self, _cluster: &str, _bundle: &str) -> Option<u64> {
         None
     }
-    /// What the leader sees beside the log.
     fn around(&self) -> Around {
         Around::default()
     }
-    /// The first defect of each bundle that one holds, by full name, from the body with a head's
-    /// defects.
+    /// The first defect of each bundle, by full name, read from a head's defects body.
     fn defects(&self, _body: &Digest) -> BTreeMap<String, Defect> {
         BTreeMap::new()
     }
 }
 
-/// What holds a bundle in Git.
+/// An error in Git that holds a bundle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Defect {
-    /// File, line and what is wrong.
+    /// The file, line and problem.
     pub message: String,
-    /// When a head first had the bundle defective, milliseconds since 1970, where it is known.
+    /// When the bundle first became defective, if known.
     pub since_unix_millis: Option<u64>,
 }
 
-/// One spoke's connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Connection {
-    /// Whether its stream stands.
     pub connected: bool,
-    /// When something was last heard, milliseconds since 1970.
+    /// The time of the spoke's last message.
     pub seen_unix_millis: u64,
-    /// The spoke's version.
     pub version: String,
-    /// The generation that it holds durably.
+    /// The generation that the spoke has stored durably.
     pub acked_generation: u64,
     /// Bytes of deltas, variants and bodies sent in this session.
     pub sent_delta_bytes: u64,
-    /// Why it refused what it was sent last; `None` where it did not.
+    /// The spoke's reason for rejecting the last delta, if it did.
     pub nack: Option<String>,
-    /// Whether the spoke is too old to heed what is suspended at the hub.
+    /// Whether the spoke is too old to honour suspensions set at the hub.
     pub ignores_suspensions: bool,
 }
 
-/// A cluster and its bundles.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterView {
-    /// Name.
     pub cluster: String,
-    /// Its labels, as selectors see them.
     pub labels: BTreeMap<String, String>,
-    /// Whether its stream stands.
     pub connected: bool,
-    /// The generation of its assignments.
     pub generation: u64,
-    /// Incarnation.
     pub incarnation: u64,
     /// Whether Git declares it.
     pub declared: bool,
-    /// Whether its certificates are worth nothing any more.
     pub revoked: bool,
-    /// A hold of the cluster as a whole.
+    /// A hold on the whole cluster.
     pub hold: Option<Hold>,
-    /// Whether the cluster is on its way out of the fleet.
+    /// Whether the cluster is being removed.
     pub leaving: bool,
-    /// Its connection, where one was seen.
     pub connection: Option<Connection>,
-    /// Its bundles by full name.
     pub bundles: Vec<BundleView>,
 }
 
 /// One bundle in one cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BundleView {
-    /// Full name.
     pub bundle: String,
-    /// The commit whose content is assigned; `None` where nothing is.
+    /// The commit of the assigned content; `None` if nothing is assigned.
     pub commit: Option<String>,
-    /// The variant that is assigned.
+    /// The assigned variant.
     pub variant: Option<Digest>,
-    /// The variant that should be.
+    /// The variant that Git requests.
     pub goal_variant: Option<Digest>,
-    /// Whether what is assigned is the goal.
     pub is_at_goal: bool,
-    /// Sync.
     pub sync: Sync,
-    /// Health.
     pub health: Health,
-    /// Whether somebody changed an object.
+    /// Whether an object was changed outside Drover.
     pub drifted: bool,
-    /// Whether the spoke keeps its hands off, or shall as soon as it is told.
+    /// Whether the spoke has suspended the bundle, or will once it receives the hub's suspension.
     pub suspended: bool,
-    /// Who wants that, until when and why.
     pub suspensions: Vec<Suspended>,
-    /// Why it is not at its goal.
     pub hold: Option<Hold>,
-    /// Objects that the bundle owns there.
+    /// The number of objects that the bundle owns in the cluster.
     pub objects: u64,
-    /// Since when sync and health are so, milliseconds since 1970, where it is known.
+    /// Since when sync and health have been unchanged, if known.
     pub since_unix_millis: Option<u64>,
-    /// The last report about what is assigned now.
+    /// The last report on the current assignment.
     pub report: Option<Arc<Report>>,
 }
 
 impl BundleView {
-    /// Whether the bundle is as the head of its source wants it: assigned, Applied and Healthy.
+    /// Whether the content from Git is assigned, Applied and Healthy.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.is_at_goal && self.sync == Sync::Applied && self.health == Health::Healthy
     }
 }
 
-/// All clusters, or those named, with all bundles, or those named.
+/// The status of clusters and their bundles. An empty filter matches everything.
 #[must_use]
 pub fn clusters(
     fleet: &Fleet,
-    memory: &impl Memory,
+    status_source: &impl Memory,
     only_clusters: &[String],
     only_bundles: &[String],
 ) -> Vec<ClusterView> {
     let wanted = |only: &[String], name: &String| only.is_empty() || only.contains(name);
-    let defects = defects(fleet, memory);
-    let turns = rollout_holds::Turns::new(fleet, memory.around());
+    let defects = defects(fleet, status_source);
+    let rollout_holds = rollout_holds::Turns::new(fleet, status_source.around());
     fleet
         .clusters
         .iter()
         .filter(|(name, _)| wanted(only_clusters, name))
         .map(|(name, known)| {
-            let connection = memory.connection(name);
+            let connection = status_source.connection(name);
             let bundles = fleet
                 .bundles
                 .iter()
                 .filter(|(bundle, _)| wanted(only_bundles, bundle))
-                .filter_map(|(full, bundle)| {
-                    let (connection, defect) = (connection.as_ref(), defects.get(full));
-                    ClusterBundle { cluster: name, known, full, bundle, connection, defect }.view(fleet, memory, &turns)
+                .filter_map(|(bundle_name, bundle)| {
+                    let (connection, defect) = (connection.as_ref(), defects.get(bundle_name));
+                    ClusterBundle { cluster: name, known, full: bundle_name, bundle, connection, defect }.view(
+                        fleet,
+                        status_source,
+                        &rollout_holds,
+                    )
                 })
                 .collect();
             ClusterView {
@@ -192,44 +175,47 @@ pub fn clusters(
         .collect()
 }
 
-/// What holds bundles at the heads of their sources.
-fn defects(fleet: &Fleet, memory: &impl Memory) -> BTreeMap<String, Defect> {
+/// The defects at the heads of all sources, by bundle.
+fn defects(fleet: &Fleet, status_source: &impl Memory) -> BTreeMap<String, Defect> {
     let heads = fleet.sources.values().filter_map(|source| source.head.as_ref());
-    heads.flat_map(|head| memory.defects(&head.defects)).collect()
+    heads.flat_map(|head| status_source.defects(&head.defects)).collect()
 }
 
-/// A bundle in a cluster, with what is known of either.
+/// One bundle in one cluster, with the state needed to explain it.
 struct ClusterBundle<'a> {
     cluster: &'a str,
     known: &'a Cluster,
     full: &'a str,
     bundle: &'a Bundle,
     connection: Option<&'a Connection>,
-    /// What holds the bundle in Git.
     defect: Option<&'a Defect>,
 }
 
 impl ClusterBundle<'_> {
-    /// `None` where the bundle neither runs nor should.
-    fn view(&self, fleet: &Fleet, memory: &impl Memory, turns: &rollout_holds::Turns<'_>) -> Option<BundleView> {
-        let view = self.without_hold(fleet, memory)?;
-        let hold = hold::of_bundle(fleet, memory, turns, self, &view);
+    /// `None` if the bundle neither targets the cluster nor is deployed there.
+    fn view(
+        &self,
+        fleet: &Fleet,
+        status_source: &impl Memory,
+        rollout_holds: &rollout_holds::Turns<'_>,
+    ) -> Option<BundleView> {
+        let view = self.without_hold(fleet, status_source)?;
+        let hold = hold::of_bundle(fleet, status_source, rollout_holds, self, &view);
         Some(BundleView { hold, ..view })
     }
 
-    fn without_hold(&self, fleet: &Fleet, memory: &impl Memory) -> Option<BundleView> {
-        let Self { cluster, known, full, bundle, connection, defect } = *self;
+    fn without_hold(&self, fleet: &Fleet, status_source: &impl Memory) -> Option<BundleView> {
+        let Self { cluster, known, full: bundle_name, bundle, connection, defect } = *self;
         let number = known.number;
         let assigned = fleet.assigned(bundle, number);
-        // What Git wants, also where it has not set out yet.
+        // The goal from Git, even if it is still queued.
         let goal = fleet.pair_of(bundle.wanted().0.get(&number).copied());
         let removing = bundle.removing.contains(number);
         if assigned.is_none() && goal.is_none() && !removing {
             return None;
         }
-        // What was said before this assignment, or by the spoke that had the name before, says nothing
-        // about it.
-        let report = memory.report(cluster, full).filter(|report| match assigned {
+        // Ignore reports from before this assignment, including those of a replaced cluster.
+        let report = status_source.report(cluster, bundle_name).filter(|report| match assigned {
             Some(pair) => report.is_about(pair.variant, pair.variables) && !bundle.is_late(number, report.generation),
             None => removing,
         });
@@ -239,22 +225,27 @@ impl ClusterBundle<'_> {
             other => other,
         };
         let connected = connection.is_some_and(|one| one.connected);
-        let says_suspended = seen.2 & 2 != 0;
-        let suspensions = suspension::of_bundle(fleet, (cluster, full), connection, says_suspended, report.as_deref());
-        // What a spoke says is of Unknown health from when it was heard last.
-        let silent = connection.filter(|one| !one.connected).map_or(0, |one| one.seen_unix_millis);
-        let since = report.as_ref().and_then(|_| memory.since_unix_millis(cluster, full)).map(|at| at.max(silent));
+        let reported_suspended = seen.2 & 2 != 0;
+        let suspensions =
+            suspension::of_bundle(fleet, (cluster, bundle_name), connection, reported_suspended, report.as_deref());
+        // A disconnected cluster's health has been Unknown since its last message.
+        let disconnected_at = connection.filter(|one| !one.connected).map_or(0, |one| one.seen_unix_millis);
+        let since = report
+            .as_ref()
+            .and_then(|_| status_source.since_unix_millis(cluster, bundle_name))
+            .map(|at| at.max(disconnected_at));
         Some(BundleView {
-            bundle: full.to_owned(),
-            commit: assigned.and_then(|pair| commit(fleet, (full, bundle), number, &pair.variant, defect.is_some())),
+            bundle: bundle_name.to_owned(),
+            commit: assigned
+                .and_then(|pair| commit(fleet, (bundle_name, bundle), number, &pair.variant, defect.is_some())),
             variant: assigned.map(|pair| pair.variant),
             goal_variant: goal.map(|pair| pair.variant),
             is_at_goal: assigned == goal && !removing,
             sync,
-            // Silence is no health.
+            // The last reported health cannot be trusted while the spoke is disconnected.
             health: if connected { seen.1 } else { Health::Unknown },
             drifted: seen.2 & 1 != 0,
-            suspended: says_suspended || suspensions.iter().any(|one| one.at_hub && !one.is_ignored),
+            suspended: reported_suspended || suspensions.iter().any(|one| one.at_hub && !one.is_ignored),
             suspensions,
             hold: None,
             objects: report.as_ref().map_or(0, |report| report.objects),
@@ -264,17 +255,17 @@ impl ClusterBundle<'_> {
     }
 }
 
-/// The commit that a cluster runs of a bundle: the head where what is assigned is what it asks
-/// for, else the newest one whose content it was. What a defective head asks for nobody can tell:
-/// then it is the one that brought the content.
+/// The commit that a cluster runs: the head if the assignment matches it, otherwise the newest commit with the assigned
+/// content. If the head is defective its content is unknown, so this is the commit that introduced the assigned
+/// content.
 fn commit(
     fleet: &Fleet,
-    (full, bundle): (&str, &Bundle),
+    (bundle_name, bundle): (&str, &Bundle),
     number: u32,
     variant: &Digest,
     is_defective: bool,
 ) -> Option<String> {
-    let source = fleet.sources.get(full.split('/').next()?)?;
+    let source = fleet.sources.get(bundle_name.split('/').next()?)?;
     if bundle.wanted().0.get(&number) == bundle.assigned.get(&number) && !is_defective {
         return source.head.as_ref().map(|head| head.commit.clone());
     }
@@ -287,14 +278,14 @@ fn commit(
     Some(last_before(source, superseded).unwrap_or(first).clone())
 }
 
-/// The head before a given one.
+/// The accepted head that preceded `commit`.
 fn last_before<'a>(source: &'a Source, commit: Option<&String>) -> Option<&'a String> {
     match commit {
         Some(commit) => {
             let at = source.heads.iter().rposition(|head| head == commit)?;
             source.heads.get(at.checked_sub(1)?)
         }
-        // The release is the newest, and the bundle is on its way out or back.
+        // The release is the newest one, and the bundle is being removed or rolled back.
         None => source.heads.back().filter(|_| source.heads.len() == 1),
     }
 }

@@ -1,7 +1,10 @@
-//! The leader's next entry: what waits, folded together with the moves made from it.
+//! The leader's proposal queue, which batches commands, reports and planned moves into log entries.
 //!
-//! Pure: the shell brings reports, operators' acts and publishes, proposes what
-//! [`Waiting::next`] gives, one entry at a time, and carries on with the Fleet that results.
+//! The server adds reports, operator requests and publishes, proposes the result of [`ProposalQueue::next`], and calls
+//! it again with the resulting `Fleet`.
+//!
+//! **Invariant:** only the leader proposes, one entry at a time, and each entry names the revision that it was built
+//! from.
 
 pub(crate) mod clock;
 
@@ -16,30 +19,28 @@ use crate::planner::{self, Around, Survey};
 use crate::source::catalog::Guard;
 use crate::state::command::{Act, BundleMoves, Command, Deed, Entry, Observation, Observations, Seen};
 use crate::state::rollout::{State, Step};
-use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, SessionId};
+use crate::state::{Bundle, FAILED_NAMED_MAX, Fleet, SessionId, stored_text};
 
 use crate::leader::proposals::clock::Clock;
 use crate::leader::suspension_expiry::Lapses;
 
-/// What waits for the leader's next entry.
 #[derive(Debug, Default)]
 pub struct Waiting {
     reports: BTreeMap<(String, String), (SessionId, Report)>,
     commands: VecDeque<Command>,
     dirty: BTreeSet<String>,
     all_dirty: bool,
-    /// The hour, since 1970, of the last plan: the guard sums deletions by hours, so that with a
-    /// new one what it holds may go.
+    /// The hour since 1970 of the last plan. The guard counts deletions per hour, so a new hour can release holds.
     hour: u64,
-    /// Bundles of the publish under way: dirty once it takes effect.
+    /// Bundles of the publish in progress. They become dirty when it is committed.
     coming: BTreeSet<String>,
-    /// Moves that are planned and found no room in an entry yet.
+    /// Planned moves that have not fitted into an entry yet.
     planned: VecDeque<Planned>,
-    /// Bundles to plan again once those have gone: what comes after them.
+    /// Bundles to plan again once `planned` is drained.
     again: BTreeSet<String>,
-    /// Bundles that wait for others, to take objects over or for a body: they may move whenever anything else does.
+    /// Bundles that wait for a transfer or a body. Any other change may unblock them.
     waiting: BTreeSet<String>,
-    /// Whether moves come next: what spokes and people say without a pause must not hold them up.
+    /// Whether moves go first in the next entry, so that a steady flow of reports and commands cannot starve them.
     moves_next: bool,
     stopped: bool,
     lapses: Lapses,
@@ -48,7 +49,7 @@ pub struct Waiting {
     survey: Survey,
 }
 
-/// Moves of bundles that go into one entry, and the states of these that they were made from.
+/// Moves that go into one entry, with the bundle states that they were planned from.
 #[derive(Debug)]
 struct Planned {
     moves: Vec<BundleMoves>,
@@ -56,7 +57,7 @@ struct Planned {
 }
 
 impl Planned {
-    /// Whether the planner would give the same moves now.
+    /// Whether the planner would still produce the same moves.
     fn holds(&self, fleet: &Fleet) -> bool {
         self.moves.iter().zip(&self.bundles).all(|(moves, then)| {
             fleet.bundles.get(&moves.bundle).is_some_and(|now| {
@@ -73,12 +74,10 @@ impl Planned {
     }
 }
 
-/// An entry to propose, and what of it somebody waits for.
 #[derive(Debug, PartialEq)]
 pub struct Next {
-    /// The entry.
     pub entry: Entry,
-    /// Complaints about moves that were left out of it: a defect of the planner.
+    /// Invalid moves that were left out of the entry. Any item indicates a planner bug.
     pub complaints: Vec<guard::Complaint>,
 }
 
@@ -89,8 +88,8 @@ impl Waiting {
         Self { all_dirty: true, ..Self::default() }
     }
 
-    /// A report, and the session in which it holds; of a cluster and bundle the newest wins. Replicas bring reports of
-    /// their spokes again until they see them in Fleet, so that one of an earlier session may come late.
+    /// Queues a report, keeping the newest per cluster and bundle. Replicas resend reports until they appear in
+    /// `Fleet`, so one from an earlier session can arrive late.
     pub fn report(&mut self, cluster: String, session: SessionId, report: Report) {
         let pair = (cluster, report.bundle.clone());
         if self.reports.get(&pair).is_none_or(|(known, _)| *known <= session) {
@@ -98,41 +97,40 @@ impl Waiting {
         }
     }
 
-    /// Commands in order; they take effect in one entry each, or several to an entry.
+    /// Queues a command. Commands keep their order and may share an entry.
     pub fn push(&mut self, command: Command) {
         self.commands.push_back(command);
     }
 
-    /// An operator's act; refused with `false` while too many wait.
+    /// Queues an operator request; returns `false` if the queue is full.
     #[must_use]
-    pub fn operate(&mut self, act: Act) -> bool {
+    pub fn operate(&mut self, operator_request: Act) -> bool {
         if self.commands.len() >= limits::OPERATOR_QUEUE_MAX + limits::BUNDLES_PER_SOURCE_MAX {
             return false;
         }
-        self.commands.push_back(Command::Operator(act));
+        self.commands.push_back(Command::Operator(operator_request));
         true
     }
 
-    /// Plan everything anew: facts changed that Fleet does not show.
+    /// Replans every bundle. Call it when facts outside `Fleet` have changed.
     pub fn plan_all(&mut self) {
         self.all_dirty = true;
     }
 
-    /// Plans nothing more: Fleet is older than what a cluster was told, so moves made from it could
-    /// take back what others were promised. Reports and commands go on.
+    /// Stops planning, because a cluster has newer assignments than `Fleet`, and moves planned from it could revert
+    /// those of other clusters. Reports and commands are still proposed.
     pub fn stop_planning(&mut self) {
         self.stopped = true;
     }
 
-    /// Looks at the clocks: suspensions whose time has come end with the next entry. Says in how many milliseconds the
-    /// next one does. `now_mono_millis` never goes back, and has any zero point.
+    /// Updates the timers of suspensions and rollouts, and returns the milliseconds until the next one is due.
+    /// `now_mono_millis` must be monotonic and may have any origin.
     pub fn mind_clocks(&mut self, fleet: &Fleet, now_unix_millis: u64, now_mono_millis: u64) -> Option<u64> {
-        let lapse = self.lapses.look(fleet, now_unix_millis, now_mono_millis);
+        let expiry = self.lapses.look(fleet, now_unix_millis, now_mono_millis);
         let rollout = self.mind_rollouts(fleet, now_mono_millis);
-        lapse.into_iter().chain(rollout).min()
+        expiry.into_iter().chain(rollout).min()
     }
 
-    /// Whether nothing waits.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         let nothing_to_plan = self.dirty.is_empty() && !self.all_dirty && self.planned.is_empty();
@@ -143,46 +141,46 @@ impl Waiting {
             && !self.clock.is_due()
     }
 
-    /// The next entry to propose, if any. Commands and moves do not share an entry: moves are
-    /// planned from a Fleet that has taken the commands, and both name their parent. They take
-    /// turns.
+    /// The next entry to propose, if any. Commands and moves alternate and never share an entry, because moves must be
+    /// planned from a `Fleet` that already includes the commands.
     pub fn next(&mut self, fleet: &Fleet, facts: &impl Facts, hub: &Guard, now_unix_millis: u64) -> Option<Next> {
         let at_unix_millis = now_unix_millis.max(fleet.at_unix_millis);
-        // As it is when the entry is applied: in a quiet fleet the last one may be days old, and what the guard counts of then
-        // is over.
+        // Plan with the time at which the entry will be applied. In a quiet fleet the last entry can be days old, and
+        // the guard's counts from then have expired.
         let fleet = &Fleet { at_unix_millis, ..fleet.clone() };
         let entry = |commands| Entry { parent: fleet.revision, at_unix_millis, commands };
-        let mut complaints = Vec::new();
+        let mut invalid_moves = Vec::new();
         let moves_first = std::mem::take(&mut self.moves_next);
         if moves_first {
-            let moves = self.take_moves(fleet, facts, hub, &mut complaints);
+            let moves = self.take_moves(fleet, facts, hub, &mut invalid_moves);
             if !moves.is_empty() {
-                return Some(Next { entry: entry(self.timed(fleet, moves)), complaints });
+                return Some(Next { entry: entry(self.timed(fleet, moves)), complaints: invalid_moves });
             }
         }
         let mut commands = self.take_commands(fleet, facts, at_unix_millis);
         self.moves_next = !commands.is_empty();
         if commands.is_empty() && !moves_first {
-            commands = self.take_moves(fleet, facts, hub, &mut complaints);
+            commands = self.take_moves(fleet, facts, hub, &mut invalid_moves);
         }
         let commands = self.timed(fleet, commands);
-        (!commands.is_empty() || !complaints.is_empty()).then(|| Next { entry: entry(commands), complaints })
+        (!commands.is_empty() || !invalid_moves.is_empty())
+            .then(|| Next { entry: entry(commands), complaints: invalid_moves })
     }
 
     fn take_commands(&mut self, fleet: &Fleet, facts: &impl Facts, at_unix_millis: u64) -> Vec<Command> {
         let (mut out, mut bytes) = (Vec::new(), 256);
-        let mut tried = Fleet { at_unix_millis, ..fleet.clone() };
-        let lapse = Command::Lapse(self.lapses.take(fleet));
-        if lapse != Command::Lapse(Vec::new()) && tried.tries(&lapse) {
-            bytes += encoded_bytes(&lapse);
+        let mut scratch = Fleet { at_unix_millis, ..fleet.clone() };
+        let expiry = Command::Lapse(self.lapses.take(fleet));
+        if expiry != Command::Lapse(Vec::new()) && scratch.tries(&expiry) {
+            bytes += encoded_bytes(&expiry);
             self.all_dirty = true;
-            out.push(lapse);
+            out.push(expiry);
         }
         while let Some(command) = self.commands.front() {
             let size = encoded_bytes(command);
-            // A refusal undoes a whole entry, so what will be refused travels alone, and is answered.
-            let is_act = matches!(command, Command::Operator(_));
-            let alone = is_act || bytes + size > limits::ENTRY_BYTES_MAX || !tried.tries(command);
+            // A refusal undoes the whole entry, so a command that may be refused gets an entry of its own.
+            let is_request = matches!(command, Command::Operator(_));
+            let alone = is_request || bytes + size > limits::ENTRY_BYTES_MAX || !scratch.tries(command);
             if alone && !out.is_empty() {
                 return out;
             }
@@ -199,7 +197,7 @@ impl Waiting {
         out
     }
 
-    /// What the first command makes dirty.
+    /// Marks the bundles that the first queued command affects.
     fn mark_dirty(&mut self, fleet: &Fleet) {
         match self.commands.front() {
             Some(Command::Heads(part)) => {
@@ -213,7 +211,7 @@ impl Waiting {
                 self.dirty.extend(publish.bundles.iter().map(|head| head.bundle.clone()));
                 self.dirty.extend(publish.gone.iter().cloned());
             }
-            Some(Command::Operator(act)) => match &act.deed {
+            Some(Command::Operator(operator_request)) => match &operator_request.deed {
                 Deed::ApproveDeletions { bundle, .. } | Deed::Rollout { bundle, .. } => {
                     self.dirty.insert(bundle.clone());
                 }
@@ -233,38 +231,38 @@ impl Waiting {
                 | Deed::RevokeCluster(_)
                 | Deed::ApproveRewind { .. } => {}
             },
-            // Whoever joins after a recovery has not said what it holds.
+            // A cluster that enrolls after a recovery has not resynchronized yet.
             Some(Command::Enrol { .. }) if fleet.was_recovered() => self.all_dirty = true,
             Some(Command::SpokeRules { .. }) => self.all_dirty = true,
-            // With a cluster goes what it counted for the guard.
+            // Removing a cluster also removes its deletions from the guard's counts.
             Some(Command::Declare { .. } | Command::Left { .. } | Command::Recount(_)) => self.all_dirty = true,
             _ => {}
         }
     }
 
-    /// Reports that say something new about what is assigned now.
-    fn take_reports(&mut self, fleet: &Fleet, facts: &impl Facts, mut room_bytes: usize) -> Option<Observations> {
+    /// Takes the reports that change the stored status of a current assignment.
+    fn take_reports(&mut self, fleet: &Fleet, facts: &impl Facts, mut free_bytes: usize) -> Option<Observations> {
         let mut index: BTreeMap<String, u32> = BTreeMap::new();
         let mut items = Vec::new();
         while items.len() < limits::OBSERVATIONS_PER_ENTRY_MAX {
             let Some(((_, name), _)) = self.reports.first_key_value() else { break };
             let name_bytes = if index.contains_key(name) { 0 } else { name.len() + 4 };
-            let Some(left) = room_bytes.checked_sub(OBSERVATION_BYTES + name_bytes) else { break };
+            let Some(left) = free_bytes.checked_sub(OBSERVATION_BYTES + name_bytes) else { break };
             let Some(((cluster, name), (session, report))) = self.reports.pop_first() else { break };
             let Some(item) = observe(fleet, &cluster, session, &report) else {
                 continue;
             };
             let next = u32::try_from(index.len()).unwrap_or(u32::MAX);
             let bundle = *index.entry(name.clone()).or_insert(next);
-            let is_paced = fleet.bundles.get(&name).is_some_and(|bundle| bundle.rollout.is_some());
-            if item.seen.is_none() || is_paced {
+            let has_rollout = fleet.bundles.get(&name).is_some_and(|bundle| bundle.rollout.is_some());
+            if item.seen.is_none() || has_rollout {
                 self.dirty.insert(name);
             }
-            room_bytes = left;
+            free_bytes = left;
             items.push(Observation { bundle, ..item });
         }
         if !items.is_empty() {
-            // What others wait for in a cluster may be there now, or not any more.
+            // A dependency may have become ready or stopped being ready.
             self.dirty.extend(dependents(&self.survey, fleet, facts));
         }
         let mut bundles = vec![String::new(); index.len()];
@@ -281,15 +279,15 @@ impl Waiting {
         fleet: &Fleet,
         facts: &impl Facts,
         hub: &Guard,
-        complaints: &mut Vec<guard::Complaint>,
+        invalid_moves: &mut Vec<guard::Complaint>,
     ) -> Vec<Command> {
         self.plan(fleet, facts, hub);
         let (mut out, mut bytes, mut moved) = (Vec::new(), 256, 0);
-        let mut lost = Losses::new(fleet, facts);
+        let mut calculator = Losses::new(fleet, facts);
         while let Some(Planned { moves, .. }) = self.planned.front() {
-            let found = guard::lint(hub, &mut lost, moves);
+            let found = guard::lint(hub, &mut calculator, moves);
             if !found.is_empty() {
-                complaints.extend(found);
+                invalid_moves.extend(found);
                 self.planned.pop_front();
                 continue;
             }
@@ -304,10 +302,11 @@ impl Waiting {
                 break;
             }
             (bytes, moved) = (bytes + size, moved + clusters);
-            // What did not fit of the bundles comes when the others have had their turn. Where the guard holds all that is
-            // left, what waited may set out.
-            let is_more = |one: &BundleMoves| !one.steps.is_empty() || !one.joins.is_empty() || !one.held.is_empty();
-            if clusters > 0 || moves.iter().any(is_more) {
+            // Replan these bundles after the others: some moves may not have fitted, and if the guard holds all the
+            // rest, a queued goal can start.
+            let needs_replan =
+                |one: &BundleMoves| !one.steps.is_empty() || !one.joins.is_empty() || !one.held.is_empty();
+            if clusters > 0 || moves.iter().any(needs_replan) {
                 self.again.extend(moves.iter().map(|one| one.bundle.clone()));
             }
             self.planned.pop_front();
@@ -319,8 +318,8 @@ impl Waiting {
         out
     }
 
-    /// Plans what is dirty, together with what was planned before and still waits: the hub-wide
-    /// guard looks at all of it.
+    /// Plans the dirty bundles together with those whose moves are still queued, because the fleet-wide guard must see
+    /// all of them.
     fn plan(&mut self, fleet: &Fleet, facts: &impl Facts, hub: &Guard) {
         let mut dirty = std::mem::take(&mut self.dirty);
         let hour = fleet.at_unix_millis / 3_600_000;
@@ -337,8 +336,8 @@ impl Waiting {
         dirty.extend(self.planned.drain(..).flat_map(|one| one.moves).map(|moves| moves.bundle));
         dirty.append(&mut self.again);
         dirty.append(&mut self.waiting);
-        // What the guard holds hangs together: all that would go from the fleet counts, and its
-        // allowance rises with what was assigned meanwhile.
+        // Always replan held bundles: the fleet-wide guard sums all deletions, and its limit grows with new
+        // assignments.
         let held = fleet.bundles.iter().filter(|(_, bundle)| !bundle.held.is_empty());
         dirty.extend(held.map(|(name, _)| name.clone()));
         dirty.extend(dependents(&self.survey, fleet, facts));
@@ -357,11 +356,11 @@ impl Waiting {
     }
 }
 
-/// Bundles whose rollouts wait for another bundle in some cluster, or would if that changed there.
-fn dependents(survey: &Survey, fleet: &Fleet, facts: &impl Facts) -> Vec<String> {
+/// Bundles whose rollout waits for another bundle in some cluster, or would if that bundle's status changed.
+fn dependents(index: &Survey, fleet: &Fleet, facts: &impl Facts) -> Vec<String> {
     let depend = |(name, bundle): &(&String, &Arc<Bundle>)| {
         let Some(rollout) = &bundle.rollout else { return false };
-        // What came round while a cluster was away may be another bundle's there.
+        // The fallback for a cluster that missed a release may contain objects that another bundle owns there.
         if !rollout.waiting.is_empty() || !bundle.missed.is_empty() && rollout.state != State::Done {
             return true;
         }
@@ -369,34 +368,35 @@ fn dependents(survey: &Survey, fleet: &Fleet, facts: &impl Facts) -> Vec<String>
             let goal = fleet.goal(bundle, *cluster).map(|pair| pair.variant);
             goal.is_some_and(|variant| facts.depends_on(&variant).is_none_or(|all| !all.is_empty()))
         };
-        let is_known = || survey.depends(name, bundle);
+        let is_known = || index.depends(name, bundle);
         !rollout.late.is_empty() && is_known().unwrap_or_else(|| rollout.late.keys().any(depends))
     };
     fleet.bundles.iter().filter(depend).map(|(name, _)| name.clone()).collect()
 }
 
-/// What spokes said last in clusters that fail with some moves: later nobody remembers it.
-fn last_words(fleet: &Fleet, facts: &impl Facts, around: &Around, moves: &BundleMoves) -> Vec<(u32, String)> {
+/// The last status messages of the clusters that fail in these moves. They go into the entry because reports are not
+/// replicated.
+fn last_words(fleet: &Fleet, facts: &impl Facts, inputs: &Around, moves: &BundleMoves) -> Vec<(u32, String)> {
     let Some(bundle) = fleet.bundles.get(&moves.bundle) else { return Vec::new() };
     let failed =
         moves.steps.iter().filter_map(|step| if let Step::Fail(failed) = step { Some(&failed.0) } else { None });
-    let words = |cluster: u32| {
+    let message = |cluster: u32| {
         let (name, _) = fleet.by_number(cluster)?;
-        let words = match around.heard.away.contains(cluster) {
-            true => "its spoke was not heard".to_owned(),
+        let message = match inputs.heard.away.contains(cluster) {
+            true => stored_text::SPOKE_DISCONNECTED.to_owned(),
             false => bundle.in_words(cluster, facts.said(name, &moves.bundle).as_deref()),
         };
-        Some((cluster, cut(&words)))
+        Some((cluster, cut(&message)))
     };
-    failed.flatten().take(FAILED_NAMED_MAX).filter_map(words).collect()
+    failed.flatten().take(FAILED_NAMED_MAX).filter_map(message).collect()
 }
 
-/// Bytes that one observation takes in an entry, at most.
+/// An upper bound for the encoded size of one observation.
 const OBSERVATION_BYTES: usize = 64;
 
 fn encoded_bytes(command: &Command) -> usize {
     let mut bytes = Vec::new();
-    // Writing plain data to memory has no way to fail.
+    // Serializing plain data to memory cannot fail.
     let _ = ciborium::into_writer(command, &mut bytes);
     bytes.len()
 }
@@ -405,8 +405,8 @@ fn moves_bytes(moves: &BundleMoves) -> usize {
     encoded_bytes(&Command::Move(moves.clone()))
 }
 
-/// Takes moves away until they fit an entry, the same clusters of all bundles that go together; the planner gives them
-/// again.
+/// Drops the same clusters from every bundle of a group until it fits into an entry. The next plan produces the dropped
+/// moves again.
 fn shrink(mut group: Vec<BundleMoves>) -> Vec<BundleMoves> {
     loop {
         let all = group.iter().fold(roaring::RoaringBitmap::new(), |all, one| all | &one.clusters.0);
@@ -424,22 +424,21 @@ fn shrink(mut group: Vec<BundleMoves>) -> Vec<BundleMoves> {
             moves.takers.values_mut().for_each(|clusters| clusters.0 &= &keep);
             moves.takers.retain(|_, clusters| !clusters.is_empty());
             moves.leaves.0 &= &keep;
-            // The permits of these went as well.
+            // Their permits were dropped above.
             moves.joins.clear();
             moves.words.clear();
         }
     }
 }
 
-/// Whether a report says something that Fleet does not show: a replica that has it brings it to the leader until it
-/// does.
+/// Whether a report would change `Fleet`. A replica keeps forwarding it to the leader until this is false.
 #[must_use]
 pub fn is_news(fleet: &Fleet, cluster: &str, session: SessionId, report: &Report) -> bool {
     observe(fleet, cluster, session, report).is_some()
 }
 
-/// What a report changes in Fleet; `None` where it is not about what is assigned now, says nothing new, or was not
-/// confirmed in the session that was opened last: then whoever serves that knows better.
+/// The change that a report makes to `Fleet`. `None` if it changes nothing, is not about the current assignment, or is
+/// not from the latest session, whose replica has newer information.
 fn observe(fleet: &Fleet, cluster: &str, session: SessionId, report: &Report) -> Option<Observation> {
     let known = fleet.clusters.get(cluster).filter(|known| known.session_id() == session)?;
     let bundle = fleet.bundles.get(&report.bundle)?;
@@ -454,8 +453,8 @@ fn observe(fleet: &Fleet, cluster: &str, session: SessionId, report: &Report) ->
         if !report.is_about(pair.variant, pair.variables) {
             return None;
         }
-        let says_new = bundle.unseen.contains_key(&number) || bundle.seen(number) != seen;
-        return if says_new { observation(Some(seen)) } else { None };
+        let is_changed = bundle.unseen.contains_key(&number) || bundle.seen(number) != seen;
+        return if is_changed { observation(Some(seen)) } else { None };
     }
     if !bundle.removing.contains(number) {
         return None;

@@ -1,6 +1,7 @@
-//! When suspensions end: at their time by either clock, the one that never goes back or the one on the wall. A wall clock
-//! that is set back makes none longer; one that is set forward ends it early. A new leader counts what is left anew, and
-//! never more than the span.
+//! Expires suspensions by the monotonic clock or the wall clock, whichever comes first.
+//!
+//! Setting the wall clock back never extends a suspension; setting it forward ends one early. A new leader recomputes
+//! the remaining time, capped at the original duration.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,17 +10,16 @@ use proto_model::limits;
 use crate::state::Fleet;
 use crate::state::command::Lapsed;
 
-/// What the leader remembers of suspensions.
 #[derive(Debug, Default)]
 pub(super) struct Lapses {
-    /// When each ends by the clock that never goes back, in milliseconds.
+    /// The monotonic end time of each suspension, in milliseconds.
     ends: BTreeMap<Lapsed, u64>,
-    /// Those that are over, and not out of Fleet yet.
+    /// Suspensions that have expired but are still in `Fleet`.
     over: BTreeSet<Lapsed>,
 }
 
 impl Lapses {
-    /// Looks which are over, and says in how many milliseconds the next one is.
+    /// Finds expired suspensions and returns the milliseconds until the next expiry.
     pub(super) fn look(&mut self, fleet: &Fleet, now_unix_millis: u64, now_mono_millis: u64) -> Option<u64> {
         let before = std::mem::take(&mut self.ends);
         self.over.clear();
@@ -27,8 +27,8 @@ impl Lapses {
         for (cluster, all) in &fleet.suspensions {
             for (scope, one) in all {
                 let key = Lapsed { cluster: cluster.clone(), scope: scope.clone(), id: one.id };
-                let span = one.until_unix_millis.saturating_sub(one.at_unix_millis);
-                let by_wall = one.until_unix_millis.saturating_sub(now_unix_millis).min(span);
+                let duration = one.until_unix_millis.saturating_sub(one.at_unix_millis);
+                let by_wall = one.until_unix_millis.saturating_sub(now_unix_millis).min(duration);
                 let end = before.get(&key).copied().unwrap_or(now_mono_millis + by_wall);
                 let left = end.saturating_sub(now_mono_millis).min(by_wall);
                 if left == 0 {
@@ -42,18 +42,17 @@ impl Lapses {
         next
     }
 
-    /// Whether none is over.
     pub(super) fn is_empty(&self) -> bool {
         self.over.is_empty()
     }
 
-    /// Those that are over and still in Fleet, as many as fit into an entry with other things.
+    /// Takes as many expired suspensions as fit into a shared entry.
     pub(super) fn take(&mut self, fleet: &Fleet) -> Vec<Lapsed> {
-        let is_there = |one: &Lapsed| {
+        let is_stored = |one: &Lapsed| {
             let all = fleet.suspensions.get(&one.cluster);
             all.and_then(|all| all.get(&one.scope)).is_some_and(|known| known.id == one.id)
         };
-        let over = std::mem::take(&mut self.over);
-        over.into_iter().filter(is_there).take(limits::LAPSES_PER_ENTRY_MAX).collect()
+        let expired = std::mem::take(&mut self.over);
+        expired.into_iter().filter(is_stored).take(limits::LAPSES_PER_ENTRY_MAX).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! What plans ask of clusters themselves, as sets of their numbers.
+//! Bitmaps of the cluster attributes that planning needs, updated incrementally.
 
 use std::collections::BTreeMap;
 
@@ -8,25 +8,23 @@ use roaring::RoaringBitmap;
 
 use crate::state::{Cluster, Fleet};
 
-/// The clusters of a fleet, brought up to date by what changed of them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Standing {
     clusters: OrdMap<String, Cluster>,
     epoch: u64,
-    /// Those that Git no longer declares, and nobody has told to leave.
+    /// Clusters that Git no longer declares and that no operator has removed yet.
     pub(super) undeclared: RoaringBitmap,
-    /// Those that have not said since a recovery what they hold.
+    /// Clusters that have not resynchronized since a hub recovery.
     pub(super) uncounted: RoaringBitmap,
-    /// Those on their way out of the fleet.
+    /// Clusters that are being removed.
     pub(super) leaving: RoaringBitmap,
     /// Clusters by the newest apply rules that their spokes support.
     by_rules: BTreeMap<u32, RoaringBitmap>,
-    /// Rises whenever labels change.
+    /// Increases whenever any cluster's labels change.
     pub(super) labels: u64,
 }
 
 impl Standing {
-    /// Takes in what changed.
     pub(super) fn follow(&mut self, fleet: &Fleet) {
         if self.epoch != fleet.epoch {
             *self = Self { epoch: fleet.epoch, labels: self.labels, ..Self::default() };
@@ -70,7 +68,6 @@ fn labels(cluster: &Cluster) -> (u32, Option<&Labels>, &Labels) {
     (cluster.number, cluster.declared.as_ref(), &cluster.token_labels)
 }
 
-/// Has a set contain a number, or not.
 pub(super) fn put(set: &mut RoaringBitmap, number: u32, is_in: bool) {
     if is_in {
         set.insert(number);

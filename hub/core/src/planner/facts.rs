@@ -1,5 +1,5 @@
-//! What the leader and every stream keep of bodies in memory: identities and lists of objects, by
-//! digest. The shell fills it from the store; what is missing here moves nothing.
+//! An in-memory index of variant metadata and variable tables, by digest. The server fills it from the body store. A
+//! pair that is missing here is never moved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +11,6 @@ use crate::desired::VariantMeta;
 use crate::planner::guard::{Facts, Identities};
 use crate::state::command::Pair;
 
-/// What is known of bodies.
 #[derive(Clone, Debug, Default)]
 pub struct Shelf {
     variants: BTreeMap<Digest, Arc<Known>>,
@@ -22,31 +21,27 @@ pub struct Shelf {
 struct Known {
     meta: VariantMeta,
     objects: Arc<Vec<(Digest, String)>>,
-    /// The identities, where they are the same for every cluster.
+    /// Precomputed if the identities do not depend on variables.
     same: Option<Arc<Identities>>,
 }
 
 impl Shelf {
-    /// Keeps what is known of a variant.
     pub fn add_variant(&mut self, digest: Digest, meta: VariantMeta) {
-        let same =
+        let fixed =
             (!meta.binds_identities()).then(|| meta.removals(&Variables::default()).ok()).flatten().map(Arc::new);
         let objects = meta.objects.iter().map(|object| (object.digest, object.identity.to_string())).collect();
-        self.variants.insert(digest, Arc::new(Known { meta, objects: Arc::new(objects), same }));
+        self.variants.insert(digest, Arc::new(Known { meta, objects: Arc::new(objects), same: fixed }));
     }
 
-    /// Keeps a table of variables.
     pub fn add_variables(&mut self, digest: Digest, variables: Arc<Variables>) {
         self.variables.insert(digest, variables);
     }
 
-    /// A table of variables.
     #[must_use]
     pub fn variables(&self, digest: &Digest) -> Option<Arc<Variables>> {
         self.variables.get(digest).cloned()
     }
 
-    /// What can be told of a variant's objects.
     #[must_use]
     pub fn variant(&self, digest: &Digest) -> Option<&VariantMeta> {
         self.variants.get(digest).map(|known| &known.meta)
@@ -57,7 +52,7 @@ impl Shelf {
         Some(self.variants.get(variant)?.objects.clone())
     }
 
-    /// Pairs of which something is missing.
+    /// The pairs whose variant or variable table is not loaded.
     pub fn missing<'a>(
         &'a self,
         pairs: impl IntoIterator<Item = &'a Pair> + 'a,
@@ -67,7 +62,6 @@ impl Shelf {
             .filter(|pair| !self.variants.contains_key(&pair.variant) || !self.variables.contains_key(&pair.variables))
     }
 
-    /// Forgets what no pair names any more.
     pub fn retain(&mut self, used: &BTreeSet<Digest>) {
         self.variants.retain(|digest, _| used.contains(digest));
         self.variables.retain(|digest, _| used.contains(digest));
@@ -77,8 +71,8 @@ impl Shelf {
 impl Facts for Shelf {
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
         let known = self.variants.get(&pair.variant)?;
-        if let Some(same) = &known.same {
-            return Some(same.clone());
+        if let Some(fixed) = &known.same {
+            return Some(fixed.clone());
         }
         let variables = self.variables.get(&pair.variables)?;
         Some(Arc::new(known.meta.removals(variables).ok()?))

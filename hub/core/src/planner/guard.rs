@@ -1,8 +1,8 @@
-//! The deletion guard, and a checker of what the planner made.
+//! The deletion guard, and an independent check of the planner's moves.
 //!
-//! Deleting is the one thing that can't be undone, so what moves would delete is worked out here
-//! once, and both the planner and the checker of its moves use it. The checker runs in tests, in
-//! the simulation and before each proposal.
+//! **Invariant:** deletions cannot be undone, so they are computed in one place, [`Removals`], for both the planner and
+//! the check. If a body is missing, nothing moves. The check runs before every proposal, and in tests and the
+//! simulation.
 
 mod calculator;
 mod possible_transfer;
@@ -25,13 +25,13 @@ use crate::state::command::{BundleMoves, Pair};
 use crate::state::{Bundle, Cluster, Fleet};
 pub use crate::state::{Identities, held, held_digest};
 
-/// What the planner needs to know of bodies.
+/// The planner's read access to stored bodies and reports.
 pub trait Facts {
-    /// The identities that a pair gives a cluster, after binding; `None` while a body is missing,
-    /// and then nothing moves: partial input never deletes.
+    /// The objects that a pair deploys, after variables are substituted. `None` while a body is missing; nothing moves
+    /// then, because partial input must never cause a deletion.
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>>;
 
-    /// Bundles that must be there before a variant is applied; `None` while its body is missing.
+    /// The bundles that a variant depends on; `None` while its body is missing.
     fn depends_on(&self, _: &Digest) -> Option<Vec<Dependency>> {
         Some(Vec::new())
     }
@@ -41,34 +41,34 @@ pub trait Facts {
         Some(0)
     }
 
-    /// Whether a table of variables has a value for all that a variant uses.
+    /// Whether the pair's variable table defines every variable that its variant uses.
     fn fits(&self, _: &Pair) -> bool {
         true
     }
 
-    /// What the spoke of a cluster reported last of a bundle.
+    /// The last report on a bundle from a cluster's spoke.
     fn said(&self, _cluster: &str, _bundle: &str) -> Option<Arc<Report>> {
         None
     }
 
-    /// The identities in a body that was made of what a spoke told.
+    /// An object list that a spoke reported for a lost variant.
     fn told(&self, _: &Digest) -> Option<Arc<Identities>> {
         None
     }
 }
 
-/// The identities that a pair gives a cluster: by its variant or, where the hub has lost that, by what a spoke told.
+/// The objects of a pair, from its variant or, if that is lost, from a spoke's report.
 fn identities(fleet: &Fleet, facts: &impl Facts, pair: &Pair) -> Option<Arc<Identities>> {
     facts.identities(pair).or_else(|| facts.told(fleet.lost.get(pair)?.as_ref()?))
 }
 
-/// What a cluster would lose of a bundle, by its full name, by taking its goal; `None` while a body is missing.
+/// The removals if a cluster moved to the bundle's goal; `None` while a body is missing.
 #[must_use]
 pub fn loss(fleet: &Fleet, (name, bundle): (&str, &Bundle), cluster: u32, facts: &impl Facts) -> Option<Arc<Loss>> {
     Losses::new(fleet, facts).of(name, bundle, [cluster]).remove(&cluster)
 }
 
-/// Whether a cluster that Git no longer declares keeps what it has of a bundle, whatever the goal.
+/// Whether a cluster that Git no longer declares keeps its assignment of a bundle, whatever the goal.
 #[must_use]
 pub fn keeps(known: &Cluster, bundle: &Bundle) -> bool {
     known.is_undeclared() && bundle.declared
@@ -81,54 +81,60 @@ pub fn unsupported_rules(fleet: &Fleet, facts: &impl Facts, cluster: u32, varian
     facts.required_rules(variant).filter(|required| *required > known.supported_rules())
 }
 
-/// Whether an operator let exactly this move go.
+/// Whether an operator approved the deletions of exactly this move.
 #[must_use]
 pub fn is_approved(bundle: &Bundle, cluster: u32) -> bool {
     bundle.approved.get(&cluster).is_some_and(|goal| *goal == bundle.goal.get(&cluster).copied())
 }
 
-/// A bundle as it would be if these clusters should have what has proved itself.
+/// A copy of the bundle in which the goal of these clusters is the last proven release.
 #[must_use]
 pub fn as_proved(bundle: &Bundle, clusters: impl IntoIterator<Item = u32>) -> Bundle {
-    let mut then = bundle.clone();
-    let proved = clusters.into_iter().filter_map(|cluster| Some((cluster, *bundle.proved.get(&cluster)?)));
-    then.goal.extend(proved);
-    then
+    let mut copy = bundle.clone();
+    let proven = clusters.into_iter().filter_map(|cluster| Some((cluster, *bundle.proved.get(&cluster)?)));
+    copy.goal.extend(proven);
+    copy
 }
 
-/// Whether a move takes nothing away that any of these guards counts or protects, and nothing over to other bundles.
+/// Whether a move deletes nothing that either guard counts or protects, and neither orphans nor transfers objects.
 #[must_use]
-pub fn is_harmless(loss: &Loss, guards: [&Guard; 2]) -> bool {
-    let is_guarded = loss.counted > 0 || loss.empties || guards.iter().any(|guard| loss.is_protected(guard));
-    !is_guarded && loss.stay() == 0
+pub fn is_harmless(removals: &Loss, guards: [&Guard; 2]) -> bool {
+    let is_guarded =
+        removals.counted > 0 || removals.empties || guards.iter().any(|guard| removals.is_protected(guard));
+    !is_guarded && removals.stay() == 0
 }
 
-/// Which of the moves of one bundle the guard holds, under the guard in force before them and the
-/// hub's own.
+/// The clusters whose move is held, either by the bundle's current guard or by the hub's.
 #[must_use]
-pub fn guarded(bundle: &Bundle, hub: &Guard, losses: &BTreeMap<u32, Arc<Loss>>, now_unix_millis: u64) -> BTreeSet<u32> {
+pub fn guarded(
+    bundle: &Bundle,
+    hub: &Guard,
+    all_removals: &BTreeMap<u32, Arc<Loss>>,
+    now_unix_millis: u64,
+) -> BTreeSet<u32> {
     let mut held = BTreeSet::new();
     let present = bundle.assigned.len() as u64;
-    let open = || losses.iter().filter(|(cluster, _)| !is_approved(bundle, **cluster));
-    let emptied = open().filter(|(_, loss)| loss.empties).count() as u64;
+    let unapproved = || all_removals.iter().filter(|(cluster, _)| !is_approved(bundle, **cluster));
+    let emptied = unapproved().filter(|(_, removals)| removals.empties).count() as u64;
     let emptied = emptied + bundle.emptied_lately(now_unix_millis);
     let allowed = bundle.guard.emptied_allowed(present).min(hub.emptied_allowed(present));
-    for (cluster, loss) in open() {
-        let lately = bundle.deleted_lately(*cluster, now_unix_millis);
-        let objects = bundle.guard.deletions_allowed(loss.before).min(hub.deletions_allowed(loss.before));
-        let too_many = loss.counted > 0 && lately + loss.counted > objects;
-        let too_empty = loss.empties && emptied > allowed;
+    for (cluster, removals) in unapproved() {
+        let recent = bundle.deleted_lately(*cluster, now_unix_millis);
+        let objects = bundle.guard.deletions_allowed(removals.before).min(hub.deletions_allowed(removals.before));
+        let too_many = removals.counted > 0 && recent + removals.counted > objects;
+        let too_empty = removals.empties && emptied > allowed;
         // A rollback restores a release that ran without the workload, so no mistake in Git is behind it.
-        let stops_running = loss.is_last_workload && !bundle.goes_back();
-        if too_many || too_empty || stops_running || loss.is_protected(&bundle.guard) || loss.is_protected(hub) {
+        let stops_running = removals.is_last_workload && !bundle.goes_back();
+        if too_many || too_empty || stops_running || removals.is_protected(&bundle.guard) || removals.is_protected(hub)
+        {
             held.insert(*cluster);
         }
     }
     held
 }
 
-/// How many objects may go from the whole fleet within the guard's span: the hub's share of all
-/// objects, with a floor for each cluster.
+/// The number of objects that may be deleted fleet-wide within the guard's time window: the hub guard's share of all
+/// objects, with a minimum per cluster.
 #[must_use]
 pub fn fleet_allowance(fleet: &Fleet, hub: &Guard, facts: &impl Facts) -> u64 {
     let mut total = 0;
@@ -147,7 +153,7 @@ pub fn fleet_allowance(fleet: &Fleet, hub: &Guard, facts: &impl Facts) -> u64 {
     hub.deletions_allowed(total).max(limits::GUARD_FLOOR_OBJECTS * clusters.len() as u64)
 }
 
-/// Objects that went from the whole fleet within the guard's span, without an operator's word.
+/// The number of unapproved deletions fleet-wide within the guard's time window.
 #[must_use]
 pub fn fleet_deleted_lately(fleet: &Fleet, now_unix_millis: u64) -> u64 {
     let bundles = fleet.bundles.values();
@@ -156,174 +162,108 @@ pub fn fleet_deleted_lately(fleet: &Fleet, now_unix_millis: u64) -> u64 {
         .sum()
 }
 
-/// Something wrong with moves. A planner that works makes none.
+/// An invalid move, which indicates a bug in the planner. Clusters are identified by number.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Complaint {
-    /// The bundle is unknown.
-    #[error("{0}: no such bundle")]
+    #[error("{0}: unknown bundle")]
     NoBundle(String),
-    /// The cluster is unknown.
-    #[error("{bundle}: no cluster {cluster}")]
-    NoCluster {
-        /// Full name of the bundle.
-        bundle: String,
-        /// Number of the cluster.
-        cluster: u32,
-    },
-    /// Nothing would change.
+    #[error("{bundle}: unknown cluster {cluster}")]
+    NoCluster { bundle: String, cluster: u32 },
     #[error("{bundle}: the move of cluster {cluster} changes nothing")]
-    Idle {
-        /// Full name of the bundle.
-        bundle: String,
-        /// Number of the cluster.
-        cluster: u32,
-    },
-    /// What would go can't be told.
-    #[error("{bundle}: bodies for cluster {cluster} are missing")]
-    Blind {
-        /// Full name of the bundle.
-        bundle: String,
-        /// Number of the cluster.
-        cluster: u32,
-    },
-    /// The permit is not what the move needs.
-    #[error("{bundle}: the permit of cluster {cluster} lets {permitted} objects go, not {needed}")]
-    Permit {
-        /// Full name of the bundle.
-        bundle: String,
-        /// Number of the cluster.
-        cluster: u32,
-        /// What the permit says.
-        permitted: u64,
-        /// What the move takes away.
-        needed: u64,
-    },
-    /// The permit says something else than the move needs of objects that stay, or that ask for a word.
-    #[error("{bundle}: the permit of cluster {cluster} has other terms than its objects ask for")]
-    Terms {
-        /// Full name of the bundle.
-        bundle: String,
-        /// Number of the cluster.
-        cluster: u32,
-    },
-    /// Another bundle takes objects over, and does not come first or with it.
-    #[error("{bundle}: the move of cluster {cluster} comes before that of {to}, which takes objects over")]
-    Early {
-        /// Full name of the bundle.
-        bundle: String,
-        /// Number of the cluster.
-        cluster: u32,
-        /// Full name of the other.
-        to: String,
-    },
-    /// The guard holds it.
-    #[error("{bundle}: the guard holds the move of cluster {cluster}")]
-    Guarded {
-        /// Full name of the bundle.
-        bundle: String,
-        /// Number of the cluster.
-        cluster: u32,
-    },
-    /// The cluster's declaration is gone: it keeps what it has.
-    #[error("{bundle}: cluster {cluster} is no longer declared and keeps what it has")]
-    Undeclared {
-        /// Full name of the bundle.
-        bundle: String,
-        /// Number of the cluster.
-        cluster: u32,
-    },
-    /// The hub was recovered, and does not know yet what may move.
-    #[error("{bundle}: cluster {cluster} must not move before the hub knows what it holds and should")]
-    Recovering {
-        /// Full name of the bundle.
-        bundle: String,
-        /// Number of the cluster.
-        cluster: u32,
-    },
-    /// Somebody wants it to be left alone.
-    #[error("{bundle}: it is suspended in cluster {cluster}")]
-    Suspended {
-        /// Full name of the bundle.
-        bundle: String,
-        /// Number of the cluster.
-        cluster: u32,
-    },
+    Idle { bundle: String, cluster: u32 },
+    #[error("{bundle}: cannot compute the deletions in cluster {cluster} because a body is missing")]
+    Blind { bundle: String, cluster: u32 },
+    #[error("{bundle}: the permit for cluster {cluster} allows {permitted} deletions, but the move needs {needed}")]
+    Permit { bundle: String, cluster: u32, permitted: u64, needed: u64 },
+    #[error("{bundle}: the orphan or confirm flag of the permit for cluster {cluster} does not match the objects")]
+    Terms { bundle: String, cluster: u32 },
+    #[error("{bundle}: cluster {cluster} would move before bundle {to}, which takes objects over from it")]
+    Early { bundle: String, cluster: u32, to: String },
+    #[error("{bundle}: the deletion guard holds the move of cluster {cluster}")]
+    Guarded { bundle: String, cluster: u32 },
+    #[error("{bundle}: cluster {cluster} is no longer declared and must keep its assignment")]
+    Undeclared { bundle: String, cluster: u32 },
+    #[error("{bundle}: cluster {cluster} must not move until the hub's recovery is complete")]
+    Recovering { bundle: String, cluster: u32 },
+    #[error("{bundle}: the bundle is suspended in cluster {cluster}")]
+    Suspended { bundle: String, cluster: u32 },
 }
 
-/// Looks over moves that belong together before they are proposed.
+/// Validates moves that go into one entry, before they are proposed.
 #[must_use]
-pub fn lint(hub: &Guard, lost: &mut Losses<'_, impl Facts>, together: &[BundleMoves]) -> Vec<Complaint> {
-    together.iter().flat_map(|moves| lint_one(hub, lost, moves, together)).collect()
+pub fn lint(hub: &Guard, calculator: &mut Losses<'_, impl Facts>, together: &[BundleMoves]) -> Vec<Complaint> {
+    together.iter().flat_map(|moves| lint_one(hub, calculator, moves, together)).collect()
 }
 
 fn lint_one(
     hub: &Guard,
-    lost: &mut Losses<'_, impl Facts>,
+    calculator: &mut Losses<'_, impl Facts>,
     moves: &BundleMoves,
     together: &[BundleMoves],
 ) -> Vec<Complaint> {
-    let fleet = lost.fleet();
+    let fleet = calculator.fleet();
     let name = || moves.bundle.clone();
     let Some(bundle) = fleet.bundles.get(&moves.bundle) else {
         return vec![Complaint::NoBundle(name())];
     };
-    let mut complaints = Vec::new();
+    let mut errors = Vec::new();
     let known = moves.clusters.0.iter().filter(|cluster| fleet.by_number(*cluster).is_some());
-    let losses = lost.of(&moves.bundle, bundle, known);
+    let all_removals = calculator.of(&moves.bundle, bundle, known);
     let permits: BTreeMap<u32, &Permit> = moves.permits.iter().map(|(one, permit, _)| (*one, permit)).collect();
     let nothing = Permit::default();
     for cluster in &moves.clusters.0 {
-        let Some((place, known)) = fleet.by_number(cluster) else {
-            complaints.push(Complaint::NoCluster { bundle: name(), cluster });
+        let Some((cluster_name, known)) = fleet.by_number(cluster) else {
+            errors.push(Complaint::NoCluster { bundle: name(), cluster });
             continue;
         };
         if known.is_undeclared() && (keeps(known, bundle) || !is_approved(bundle, cluster)) {
-            complaints.push(Complaint::Undeclared { bundle: name(), cluster });
+            errors.push(Complaint::Undeclared { bundle: name(), cluster });
         }
         if fleet.recovery.is_some() || bundle.stale || !fleet.is_counted(known) {
-            complaints.push(Complaint::Recovering { bundle: name(), cluster });
+            errors.push(Complaint::Recovering { bundle: name(), cluster });
         }
-        if fleet.suspension(place, &moves.bundle).is_some() {
-            complaints.push(Complaint::Suspended { bundle: name(), cluster });
+        if fleet.suspension(cluster_name, &moves.bundle).is_some() {
+            errors.push(Complaint::Suspended { bundle: name(), cluster });
         }
         if bundle.has_goal(cluster) {
-            complaints.push(Complaint::Idle { bundle: name(), cluster });
+            errors.push(Complaint::Idle { bundle: name(), cluster });
         }
-        let Some(loss) = losses.get(&cluster) else {
-            complaints.push(Complaint::Blind { bundle: name(), cluster });
+        let Some(removals) = all_removals.get(&cluster) else {
+            errors.push(Complaint::Blind { bundle: name(), cluster });
             continue;
         };
         let permit = permits.get(&cluster).copied().unwrap_or(&nothing);
-        let (permitted, needed) = (permit.deletions, loss.objects.len() as u64);
+        let (permitted, needed) = (permit.deletions, removals.objects.len() as u64);
         if permitted != needed {
-            complaints.push(Complaint::Permit { bundle: name(), cluster, permitted, needed });
+            errors.push(Complaint::Permit { bundle: name(), cluster, permitted, needed });
         }
-        if permit.orphan != loss.orphans || permit.confirmed != (loss.confirms > 0) {
-            complaints.push(Complaint::Terms { bundle: name(), cluster });
+        if permit.orphan != removals.orphans || permit.confirmed != (removals.confirms > 0) {
+            errors.push(Complaint::Terms { bundle: name(), cluster });
         }
         let comes = |to: &String| together.iter().any(|one| one.bundle == *to && one.clusters.contains(cluster));
-        let early = loss.waits.iter().find(|to| !comes(to));
-        complaints.extend(early.map(|to| Complaint::Early { bundle: name(), cluster, to: to.clone() }));
+        let early = removals.waits.iter().find(|to| !comes(to));
+        errors.extend(early.map(|to| Complaint::Early { bundle: name(), cluster, to: to.clone() }));
     }
-    let mut held = guarded(bundle, hub, &losses, fleet.at_unix_millis);
-    held.extend(doubted(fleet, lost.facts(), (&moves.bundle, bundle), &losses));
-    let held = held.into_iter().chain(harmful(hub, lost, moves, bundle));
-    complaints.extend(held.map(|cluster| Complaint::Guarded { bundle: name(), cluster }));
-    complaints
+    let mut held = guarded(bundle, hub, &all_removals, fleet.at_unix_millis);
+    held.extend(doubted(fleet, calculator.facts(), (&moves.bundle, bundle), &all_removals));
+    let held = held.into_iter().chain(harmful(hub, calculator, moves, bundle));
+    errors.extend(held.map(|cluster| Complaint::Guarded { bundle: name(), cluster }));
+    errors
 }
 
-/// Clusters that would lose something by getting what has proved itself, or whose permit is not what that needs.
-fn harmful(hub: &Guard, lost: &mut Losses<'_, impl Facts>, moves: &BundleMoves, bundle: &Bundle) -> Vec<u32> {
+/// Clusters whose fallback move would delete guarded objects or has the wrong permit.
+fn harmful(hub: &Guard, calculator: &mut Losses<'_, impl Facts>, moves: &BundleMoves, bundle: &Bundle) -> Vec<u32> {
     let joins = moves.joins.iter().flat_map(|(_, clusters)| &clusters.0);
-    let back: Vec<u32> = joins.filter(|cluster| bundle.assigned.contains_key(cluster)).collect();
-    if back.is_empty() {
+    let returning: Vec<u32> = joins.filter(|cluster| bundle.assigned.contains_key(cluster)).collect();
+    if returning.is_empty() {
         return Vec::new();
     }
-    let losses = lost.of(&moves.bundle, &as_proved(bundle, back.iter().copied()), back.iter().copied());
+    let all_removals =
+        calculator.of(&moves.bundle, &as_proved(bundle, returning.iter().copied()), returning.iter().copied());
     let is_fine = |cluster: &u32| {
         let permit = moves.permits.iter().find(|(one, ..)| one == cluster).map_or(0, |(_, permit, _)| permit.deletions);
-        let loss = losses.get(cluster).filter(|loss| is_harmless(loss, [hub, &bundle.guard]));
-        loss.is_some_and(|loss| loss.objects.len() as u64 == permit)
+        let removals = all_removals.get(cluster).filter(|removals| is_harmless(removals, [hub, &bundle.guard]));
+        removals.is_some_and(|removals| removals.objects.len() as u64 == permit)
     };
-    back.into_iter().filter(|cluster| !is_fine(cluster)).collect()
+    returning.into_iter().filter(|cluster| !is_fine(cluster)).collect()
 }

@@ -1,4 +1,4 @@
-//! Moves that hand objects over to another bundle: which of them wait, and which go together.
+//! Orders moves that transfer objects between bundles: which must wait, and which go into the same entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,94 +6,104 @@ use proto_model::limits;
 
 use super::bundle_plan::{Draft, Pull};
 
-/// A move, by its draft and cluster, that waits for others to be there.
+/// (plan index, cluster) of a move that gives objects to a bundle that is not assigned them yet.
 type Giver = (usize, u32);
 
-/// Lets moves wait for bundles that take objects over and neither are there nor move with them.
-pub(super) fn wait(drafts: &mut [Draft<'_>]) {
-    let by_name: BTreeMap<&str, usize> = drafts.iter().enumerate().map(|(at, draft)| (draft.name, at)).collect();
-    let mut open = givers(drafts);
-    // Each that waits may be the one that another waits for.
+/// Delays each move whose new owners are neither in place nor moving with it.
+pub(super) fn wait(plans: &mut [Draft<'_>]) {
+    let by_name: BTreeMap<&str, usize> =
+        plans.iter().enumerate().map(|(at, bundle_plan)| (bundle_plan.name, at)).collect();
+    let mut open = givers(plans);
+    // Repeat, because a delayed move may be one that another move depends on.
     loop {
-        let comes = |to: &String, cluster: u32| {
-            by_name.get(to.as_str()).and_then(|at| drafts.get(*at)).is_some_and(|draft| draft.is_free(cluster))
+        let moves_too = |to: &String, cluster: u32| {
+            by_name
+                .get(to.as_str())
+                .and_then(|at| plans.get(*at))
+                .is_some_and(|bundle_plan| bundle_plan.is_free(cluster))
         };
-        let (fine, late): (Vec<Giver>, Vec<Giver>) = open.into_iter().partition(|(at, cluster)| {
-            let loss = drafts.get(*at).and_then(|draft| draft.losses.get(cluster));
-            loss.is_none_or(|loss| loss.waits.iter().all(|to| comes(to, *cluster)))
+        let (ready, delayed): (Vec<Giver>, Vec<Giver>) = open.into_iter().partition(|(at, cluster)| {
+            let removals = plans.get(*at).and_then(|bundle_plan| bundle_plan.losses.get(cluster));
+            removals.is_none_or(|removals| removals.waits.iter().all(|to| moves_too(to, *cluster)))
         });
-        if late.is_empty() {
+        if delayed.is_empty() {
             return;
         }
-        late_are(drafts, &late);
-        open = fine;
+        late_are(plans, &delayed);
+        open = ready;
     }
 }
 
-/// What hands objects over in a cluster changes there together with who takes them: apart, one of them would fail. Of two
-/// rollouts the one that has its turn first takes the other along, since their waves may come in opposite orders, but for what
-/// somebody is still to agree to. One that may move everywhere waits for the other's turn, one without windows for the other's;
-/// and each waits where the other does not go on.
-pub(super) fn go_along(drafts: &mut [Draft<'_>]) {
-    let by_name: BTreeMap<&str, usize> = drafts.iter().enumerate().map(|(at, draft)| (draft.name, at)).collect();
-    let mut ties: BTreeMap<u32, Vec<(usize, usize)>> = BTreeMap::new();
-    for (at, draft) in drafts.iter().enumerate() {
-        for (cluster, loss) in draft.losses.iter().filter(|(_, loss)| !loss.waits.is_empty()) {
-            let takers = loss.waits.iter().filter_map(|to| by_name.get(to.as_str()));
-            ties.entry(*cluster).or_default().extend(takers.map(|taker| (at, *taker)));
+/// Makes both sides of a transfer move together in each cluster, because either would fail alone.
+///
+/// The rollout that reaches the cluster first pulls the other along, since their waves may be in opposite orders, but
+/// never past a missing approval. A bundle without waves waits for the other's wave, and one without windows waits for
+/// the other's window. Both wait if either rollout is stopped.
+pub(super) fn go_along(plans: &mut [Draft<'_>]) {
+    let by_name: BTreeMap<&str, usize> =
+        plans.iter().enumerate().map(|(at, bundle_plan)| (bundle_plan.name, at)).collect();
+    let mut links: BTreeMap<u32, Vec<(usize, usize)>> = BTreeMap::new();
+    for (at, bundle_plan) in plans.iter().enumerate() {
+        for (cluster, removals) in bundle_plan.losses.iter().filter(|(_, removals)| !removals.waits.is_empty()) {
+            let new_owners = removals.waits.iter().filter_map(|to| by_name.get(to.as_str()));
+            links.entry(*cluster).or_default().extend(new_owners.map(|new_owner| (at, *new_owner)));
         }
     }
-    for (cluster, ties) in ties {
-        go_along_in(drafts, cluster, &ties);
+    for (cluster, links) in links {
+        go_along_in(plans, cluster, &links);
     }
 }
 
-fn go_along_in(drafts: &mut [Draft<'_>], cluster: u32, ties: &[(usize, usize)]) {
+fn go_along_in(plans: &mut [Draft<'_>], cluster: u32, links: &[(usize, usize)]) {
     loop {
-        // Who waits for a third one takes nobody along.
-        let starts = |at: usize| drafts.get(at).is_some_and(|draft| draft.is_free(cluster));
-        let mut both_ways = ties.iter().flat_map(|(one, two)| [(*one, *two), (*two, *one)]);
+        // A bundle that waits for a third one pulls nothing along.
+        let starts = |at: usize| plans.get(at).is_some_and(|bundle_plan| bundle_plan.is_free(cluster));
+        let mut both_ways = links.iter().flat_map(|(one, two)| [(*one, *two), (*two, *one)]);
         let Some((one, two)) = both_ways.find(|(one, two)| starts(*one) && !starts(*two)) else { return };
-        // Also over others: two that never have their turn at once may hang together by a third alone.
-        let pulls = tied(ties, one).into_iter().filter(|at| starts(*at)).filter_map(|at| drafts.get(at));
-        let pull = pulls.map(|draft| draft.pull(cluster)).reduce(Pull::and);
-        let follows = drafts.get_mut(two).zip(pull).is_some_and(|(draft, pull)| draft.follow(cluster, pull));
-        if !follows && let Some(draft) = drafts.get_mut(one) {
-            draft.stay(cluster);
+        // Include indirect links: two bundles that never move at the same time may be linked only through a third.
+        let pulls = tied(links, one).into_iter().filter(|at| starts(*at)).filter_map(|at| plans.get(at));
+        let pull = pulls.map(|bundle_plan| bundle_plan.pull(cluster)).reduce(Pull::and);
+        let follows = plans.get_mut(two).zip(pull).is_some_and(|(bundle_plan, pull)| bundle_plan.follow(cluster, pull));
+        if !follows && let Some(bundle_plan) = plans.get_mut(one) {
+            bundle_plan.stay(cluster);
         }
     }
 }
 
-/// All that hang together with one, and itself.
-pub(crate) fn tied<T: Copy + Ord>(ties: &[(T, T)], one: T) -> BTreeSet<T> {
+/// The connected component of `one`, including itself.
+pub(crate) fn tied<T: Copy + Ord>(links: &[(T, T)], one: T) -> BTreeSet<T> {
     let mut all = BTreeSet::from([one]);
     let is_open = |all: &BTreeSet<T>, (one, two): &&(T, T)| all.contains(one) != all.contains(two);
-    while let Some((one, two)) = ties.iter().find(|tie| is_open(&all, tie)) {
+    while let Some((one, two)) = links.iter().find(|link| is_open(&all, link)) {
         all.extend([*one, *two]);
     }
     all
 }
 
-/// The drafts by those that go into one entry, each in one group.
-pub(super) fn groups(drafts: &mut [Draft<'_>]) -> Vec<Vec<usize>> {
+/// Partitions the plans into groups that must each go into a single entry.
+pub(super) fn groups(plans: &mut [Draft<'_>]) -> Vec<Vec<usize>> {
     loop {
-        let groups = linked(drafts);
-        let Some(crowd) = groups.iter().find(|group| group.len() > limits::MOVES_TOGETHER_MAX) else {
+        let groups = linked(plans);
+        let Some(oversized) = groups.iter().find(|group| group.len() > limits::MOVES_TOGETHER_MAX) else {
             return groups;
         };
-        // Those that take come first, then, and those that give after them.
-        let late: Vec<Giver> = givers(drafts).into_iter().filter(|(at, _)| crowd.contains(at)).collect();
-        late_are(drafts, &late);
-        wait(drafts);
+        // The group is too large for one entry, so the new owners move first and the previous owners later.
+        let delayed: Vec<Giver> = givers(plans).into_iter().filter(|(at, _)| oversized.contains(at)).collect();
+        late_are(plans, &delayed);
+        wait(plans);
     }
 }
 
-fn linked(drafts: &[Draft<'_>]) -> Vec<Vec<usize>> {
-    let by_name: BTreeMap<&str, usize> = drafts.iter().enumerate().map(|(at, draft)| (draft.name, at)).collect();
-    let mut group_of: Vec<usize> = (0..drafts.len()).collect();
-    for (at, cluster) in givers(drafts) {
-        let waits =
-            drafts.get(at).and_then(|draft| draft.losses.get(&cluster)).into_iter().flat_map(|loss| &loss.waits);
+fn linked(plans: &[Draft<'_>]) -> Vec<Vec<usize>> {
+    let by_name: BTreeMap<&str, usize> =
+        plans.iter().enumerate().map(|(at, bundle_plan)| (bundle_plan.name, at)).collect();
+    let mut group_of: Vec<usize> = (0..plans.len()).collect();
+    for (at, cluster) in givers(plans) {
+        let waits = plans
+            .get(at)
+            .and_then(|bundle_plan| bundle_plan.losses.get(&cluster))
+            .into_iter()
+            .flat_map(|removals| &removals.waits);
         for other in waits.filter_map(|to| by_name.get(to.as_str())) {
             let (Some(one), Some(two)) = (group_of.get(at).copied(), group_of.get(*other).copied()) else { continue };
             if one != two {
@@ -108,20 +118,20 @@ fn linked(drafts: &[Draft<'_>]) -> Vec<Vec<usize>> {
     groups.into_values().collect()
 }
 
-/// The moves that would go now and hand something over to a bundle that is not there yet.
-fn givers(drafts: &[Draft<'_>]) -> Vec<Giver> {
-    let all = drafts.iter().enumerate();
-    let givers = all.flat_map(|(at, draft)| {
-        let giving = draft.losers().filter(|(_, loss)| !loss.waits.is_empty());
+/// The moves that could go now and give objects to a bundle that is not assigned them yet.
+fn givers(plans: &[Draft<'_>]) -> Vec<Giver> {
+    let all = plans.iter().enumerate();
+    let transfers = all.flat_map(|(at, bundle_plan)| {
+        let giving = bundle_plan.losers().filter(|(_, removals)| !removals.waits.is_empty());
         giving.map(move |(cluster, _)| (at, cluster))
     });
-    givers.collect()
+    transfers.collect()
 }
 
-fn late_are(drafts: &mut [Draft<'_>], late: &[Giver]) {
-    for (at, cluster) in late {
-        if let Some(draft) = drafts.get_mut(*at) {
-            draft.late.insert(*cluster);
+fn late_are(plans: &mut [Draft<'_>], delayed: &[Giver]) {
+    for (at, cluster) in delayed {
+        if let Some(bundle_plan) = plans.get_mut(*at) {
+            bundle_plan.late.insert(*cluster);
         }
     }
 }

@@ -1,9 +1,10 @@
-//! What the planner has worked out of each bundle's clusters, brought up to date by what changed since.
+//! The planner's incremental index of each bundle's clusters.
 //!
-//! One report changes one cluster of one bundle, and a plan must not ask ten thousand others again. Fleet's maps share
-//! what did not change, so that comparing two of them costs what changed between them.
+//! One report changes one cluster of one bundle, and must not cost a scan of ten thousand others. `Fleet`'s maps share
+//! unchanged nodes, so diffing two revisions costs only as much as the change.
 //!
-//! **Invariant:** a plan made with what is kept here equals one made with nothing.
+//! **Invariant:** a plan made with this index equals one made with an empty index. The simulation checks this whenever
+//! nothing is left to plan.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,41 +21,40 @@ use crate::planner::guard::{Facts, Losses, Queued, differences};
 use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::{Bundle, Fleet};
 
-/// What is known of the clusters of all bundles that were planned.
 #[derive(Debug, Default)]
 pub struct Survey {
     pub(super) standing: Standing,
     pub(super) queued: Queued,
     bundles: BTreeMap<String, Arc<Members>>,
-    /// Whether what some pair gives a cluster was known from what spokes told alone.
+    /// Whether the last update saw lost pairs, whose objects are known only from spokes.
     was_told: bool,
 }
 
-/// The clusters of one bundle, as sets of their numbers.
+/// The clusters of one bundle, as sets of cluster numbers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Members {
     goal: OrdMap<u32, u32>,
     assigned: OrdMap<u32, u32>,
-    /// Those that should have it.
+    /// Clusters that have a goal.
     pub(super) wanted: RoaringBitmap,
-    /// Those that are assigned it.
+    /// Clusters that have an assignment.
     pub(super) given: RoaringBitmap,
-    /// Those that are not assigned their goal.
+    /// Clusters that are not assigned their goal.
     pub(super) off: RoaringBitmap,
-    /// Those of them that would lose something by taking it, whoever else has that.
+    /// Off-goal clusters whose move removes objects from the bundle, transfers included.
     pub(super) losing: RoaringBitmap,
-    /// Those of them of which that can't be told, since a body is missing.
+    /// Off-goal clusters whose removals are unknown because a body is missing.
     pub(super) blind: RoaringBitmap,
-    /// Those of which nobody knows what their goal depends on, since a body is missing.
+    /// Clusters whose dependencies are unknown because a body is missing.
     unread: RoaringBitmap,
-    /// The bundles that the goal depends on, and in which clusters.
+    /// The goal's dependencies, and the clusters in which each applies.
     depends: Vec<(Dependency, RoaringBitmap)>,
     /// Clusters by the apply rules that their goal needs.
     required_rules: BTreeMap<u32, RoaringBitmap>,
     placed: Placed,
 }
 
-/// The places of clusters, and what they were made of.
+/// Cached wave groups, with the inputs that they were computed from.
 #[derive(Clone, Debug, Default)]
 struct Placed {
     policy: Option<RolloutPolicySpec>,
@@ -66,12 +66,13 @@ struct Placed {
 }
 
 impl Survey {
-    /// Takes in what changed of the clusters themselves and of goals that wait, and forgets bundles that are gone.
+    /// Applies changes to clusters and queued goals, and drops removed bundles.
     pub(super) fn follow(&mut self, fleet: &Fleet, facts: &impl Facts) {
         self.standing.follow(fleet);
-        // That may be told anew at any time, or its body be found.
-        let is_told = !fleet.lost.is_empty();
-        if std::mem::replace(&mut self.was_told, is_told) || is_told {
+        // The objects of a lost pair can change at any time, through another report or a restored body, so cache
+        // nothing.
+        let has_lost_pairs = !fleet.lost.is_empty();
+        if std::mem::replace(&mut self.was_told, has_lost_pairs) || has_lost_pairs {
             self.bundles.clear();
             self.queued = Queued::default();
         }
@@ -81,26 +82,31 @@ impl Survey {
         }
     }
 
-    /// The clusters of a bundle as they are now.
-    pub(super) fn members<F: Facts>(&mut self, name: &str, bundle: &Bundle, lost: &mut Losses<'_, F>) -> Arc<Members> {
-        let fleet = lost.fleet();
+    /// Updates and returns the index of one bundle.
+    pub(super) fn members<F: Facts>(
+        &mut self,
+        name: &str,
+        bundle: &Bundle,
+        calculator: &mut Losses<'_, F>,
+    ) -> Arc<Members> {
+        let fleet = calculator.fleet();
         let known = self.bundles.entry(name.to_owned()).or_default();
         let members = Arc::make_mut(known);
-        members.follow(bundle, lost);
+        members.follow(bundle, calculator);
         if let Some(rollout) = &bundle.rollout {
             members.place(fleet, &rollout.policy, self.standing.labels, &rollout.aside.0);
         }
         Arc::clone(known)
     }
 
-    /// Clusters in which a bundle waits for another one that its goal depends on. One that nobody wants there is not waited
-    /// for without end: a newer commit may have taken it away, and wait itself.
-    pub(super) fn blocked<F: Facts>(&mut self, members: &Members, lost: &mut Losses<'_, F>) -> RoaringBitmap {
-        let fleet = lost.fleet();
+    /// Clusters in which a bundle waits for a dependency. A dependency that Git does not target at the cluster does not
+    /// count: a newer, still queued commit may have removed it, and the wait would never end.
+    pub(super) fn blocked<F: Facts>(&mut self, members: &Members, calculator: &mut Losses<'_, F>) -> RoaringBitmap {
+        let fleet = calculator.fleet();
         let mut blocked = RoaringBitmap::new();
         for (Dependency { bundle, until }, clusters) in &members.depends {
             let Some(other) = fleet.bundles.get(bundle) else { continue };
-            let there = self.members(bundle, other, lost);
+            let other_index = self.members(bundle, other, calculator);
             let met = match until {
                 Until::Installed => other.installed.0.clone(),
                 Until::Healthy => &other.installed.0 & &*other.with_health(Health::Healthy),
@@ -108,14 +114,14 @@ impl Survey {
             };
             let wanted = match &other.next {
                 Some(next) => next.goal.keys().copied().collect(),
-                None => there.wanted.clone(),
+                None => other_index.wanted.clone(),
             };
-            blocked |= clusters & (wanted - (met & &there.given));
+            blocked |= clusters & (wanted - (met & &other_index.given));
         }
         blocked
     }
 
-    /// Whether the goal of a bundle depends on others anywhere; `None`: that was not looked at.
+    /// Whether the bundle's goal has any dependencies; `None` if the goal is not fully indexed.
     pub(crate) fn depends(&self, name: &str, bundle: &Bundle) -> Option<bool> {
         let members = self.bundles.get(name).filter(|members| members.goal.ptr_eq(&bundle.goal))?;
         members.unread.is_empty().then_some(!members.depends.is_empty())
@@ -123,7 +129,7 @@ impl Survey {
 }
 
 impl Members {
-    fn follow<F: Facts>(&mut self, bundle: &Bundle, lost: &mut Losses<'_, F>) {
+    fn follow<F: Facts>(&mut self, bundle: &Bundle, calculator: &mut Losses<'_, F>) {
         let mut changed = std::mem::take(&mut self.blind) | std::mem::take(&mut self.unread);
         changed.extend(differences(&self.goal, &bundle.goal));
         changed.extend(differences(&self.assigned, &bundle.assigned));
@@ -134,12 +140,12 @@ impl Members {
         self.required_rules.values_mut().for_each(|clusters| *clusters -= &changed);
         let mut known: BTreeMap<Digest, Option<(Vec<Dependency>, u32)>> = BTreeMap::new();
         for cluster in changed {
-            self.look_at(cluster, bundle, lost);
-            let goal = lost.fleet().goal(bundle, cluster).map(|pair| pair.variant);
+            self.look_at(cluster, bundle, calculator);
+            let goal = calculator.fleet().goal(bundle, cluster).map(|pair| pair.variant);
             let Some(goal) = goal else { continue };
             match known
                 .entry(goal)
-                .or_insert_with(|| lost.facts().depends_on(&goal).zip(lost.facts().required_rules(&goal)))
+                .or_insert_with(|| calculator.facts().depends_on(&goal).zip(calculator.facts().required_rules(&goal)))
             {
                 Some((all, rules)) => {
                     all.iter().for_each(|one| self.depend(one, cluster));
@@ -151,14 +157,14 @@ impl Members {
         self.depends.retain(|(_, clusters)| !clusters.is_empty());
     }
 
-    fn look_at<F: Facts>(&mut self, cluster: u32, bundle: &Bundle, lost: &mut Losses<'_, F>) {
+    fn look_at<F: Facts>(&mut self, cluster: u32, bundle: &Bundle, calculator: &mut Losses<'_, F>) {
         put(&mut self.wanted, cluster, bundle.goal.contains_key(&cluster));
         put(&mut self.given, cluster, bundle.assigned.contains_key(&cluster));
         let is_off = !bundle.has_goal(cluster);
-        let loses = if is_off { lost.takes_away(bundle, cluster) } else { Some(false) };
+        let removes = if is_off { calculator.takes_away(bundle, cluster) } else { Some(false) };
         put(&mut self.off, cluster, is_off);
-        put(&mut self.losing, cluster, loses == Some(true));
-        put(&mut self.blind, cluster, loses.is_none());
+        put(&mut self.losing, cluster, removes == Some(true));
+        put(&mut self.blind, cluster, removes.is_none());
     }
 
     fn depend(&mut self, on: &Dependency, cluster: u32) {
@@ -168,32 +174,37 @@ impl Members {
         }
     }
 
-    fn place(&mut self, fleet: &Fleet, policy: &RolloutPolicySpec, labels: u64, aside: &RoaringBitmap) {
+    fn place(&mut self, fleet: &Fleet, policy: &RolloutPolicySpec, labels: u64, deferred: &RoaringBitmap) {
         let clusters = &self.wanted | &self.given;
-        // It matters where a wave takes only some.
-        let takes_some = policy.waves.iter().any(|wave| wave.take.is_some());
-        let aside = if takes_some { aside.clone() } else { RoaringBitmap::new() };
+        // Deferred clusters affect the grouping only in waves with `take`.
+        let has_take = policy.waves.iter().any(|wave| wave.take.is_some());
+        let deferred = if has_take { deferred.clone() } else { RoaringBitmap::new() };
         let placed = &self.placed;
-        let is_same = placed.labels == labels && placed.clusters == clusters && placed.aside == aside;
+        let is_same = placed.labels == labels && placed.clusters == clusters && placed.aside == deferred;
         if is_same && placed.policy.as_ref() == Some(policy) {
             return;
         }
-        let places = Arc::new(place(fleet, &clusters, policy, &aside));
-        self.placed = Placed { policy: Some(policy.clone()), labels, clusters, aside, waves: by_wave(&places), places };
+        let groups = Arc::new(place(fleet, &clusters, policy, &deferred));
+        self.placed = Placed {
+            policy: Some(policy.clone()),
+            labels,
+            clusters,
+            aside: deferred,
+            waves: by_wave(&groups),
+            places: groups,
+        };
     }
 
     /// Clusters whose spokes are too old for their goal.
-    pub(super) fn unsupported(&self, standing: &Standing) -> RoaringBitmap {
-        let too_old = self.required_rules.iter().map(|(rules, clusters)| standing.older_than(*rules) & clusters);
+    pub(super) fn unsupported(&self, cluster_index: &Standing) -> RoaringBitmap {
+        let too_old = self.required_rules.iter().map(|(rules, clusters)| cluster_index.older_than(*rules) & clusters);
         too_old.fold(RoaringBitmap::new(), |all, clusters| all | clusters)
     }
 
-    /// The clusters of each place of its rollout.
     pub(super) fn places(&self) -> &Places {
         &self.placed.places
     }
 
-    /// The same by waves.
     pub(super) fn waves(&self) -> &Waves {
         &self.placed.waves
     }

@@ -1,4 +1,5 @@
-//! What the leader sees beside the log: who is heard, what time it is, and whose windows are open.
+//! The planner's unreplicated inputs: spoke connectivity, the time and maintenance windows. Window schedules are
+//! evaluated at most once a minute.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -12,17 +13,16 @@ use crate::source::catalog::spec::{RolloutPolicySpec, Wave, Window, Windows};
 use crate::source::window::{self, Gate};
 use crate::state::Fleet;
 
-/// What the leader sees beside the log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Around {
-    /// Which clusters are heard.
     pub heard: Heard,
-    /// When clusters may be touched, by their numbers. Those that are not named always may.
+    /// Clusters that are not listed may be updated at any time.
     maintenance: Arc<Maintenance>,
     minute: Option<u64>,
-    /// Fleet time, in milliseconds.
+    /// Fleet time.
     pub now_millis: u64,
-    /// Follows from `maintenance` and `minute`. Reading a schedule costs more than all else that follows from a report.
+    /// A cache derived from `maintenance` and `minute`. Evaluating a schedule costs more than all other work for a
+    /// report.
     #[serde(skip)]
     gates: Arc<OnceLock<Gates>>,
 }
@@ -41,10 +41,10 @@ pub struct Heard {
     pub is_impaired: bool,
 }
 
-/// Maintenance windows, and the clusters that name them.
+/// Maintenance windows, and the clusters that declare them.
 pub type Maintenance = Vec<(Vec<Window>, RoaringBitmap)>;
 
-/// The clusters' own windows in one minute.
+/// The state of the clusters' own windows during one minute.
 #[derive(Debug, Default)]
 struct Gates {
     /// One for each entry of [`Maintenance`].
@@ -52,7 +52,7 @@ struct Gates {
     clusters: Windowed,
 }
 
-/// Clusters that have windows, by whether those are open.
+/// Clusters that have maintenance windows, split into open and closed.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Windowed {
     pub(super) open: RoaringBitmap,
@@ -69,43 +69,49 @@ impl Windowed {
 }
 
 impl Around {
-    /// What is seen at the next look.
-    pub(crate) fn next(&self, heard: Heard, maintenance: Arc<Maintenance>, minute: Option<u64>) -> Self {
-        let mut next = Self { heard, maintenance, minute, now_millis: self.now_millis, gates: Arc::clone(&self.gates) };
+    /// The next sample. It reuses the window cache if the minute and the windows are unchanged.
+    pub(crate) fn next(&self, connectivity: Heard, maintenance: Arc<Maintenance>, minute: Option<u64>) -> Self {
+        let mut next = Self {
+            heard: connectivity,
+            maintenance,
+            minute,
+            now_millis: self.now_millis,
+            gates: Arc::clone(&self.gates),
+        };
         if !next.has_calendar_of(self) {
             next.gates = Arc::default();
         }
         next
     }
 
-    /// As bytes, for other replicas.
+    /// Encodes the inputs for other replicas.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        // Writing plain data to memory has no way to fail.
+        // Serializing plain data to memory cannot fail.
         let _ = ciborium::into_writer(self, &mut bytes);
         bytes
     }
 
-    /// Reads what [`Self::encode`] wrote; `None`: a later version may see what this one does not know.
+    /// `None` if the bytes cannot be decoded, for example because a newer version wrote them.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         ciborium::from_reader(bytes).ok()
     }
 
-    /// The minute since 1970; `None` where the clocks of the hub differ: then all windows count as closed.
+    /// Minutes since 1970. `None` if the replicas' clocks disagree; all windows then count as closed.
     #[must_use]
     pub fn minute(&self) -> Option<u64> {
         self.minute
     }
 
-    /// Whether the minute and the windows of all clusters are those of another look.
+    /// Whether both samples have the same minute and maintenance windows.
     #[must_use]
     pub fn has_calendar_of(&self, other: &Self) -> bool {
         self.minute == other.minute && self.maintenance == other.maintenance
     }
 
-    /// Whether a window that a policy goes by has opened or closed since another look.
+    /// Whether a window that the policy uses has opened or closed since `before`.
     pub(crate) fn has_turned(&self, before: &Self, policy: &RolloutPolicySpec) -> bool {
         policy.waves.iter().filter_map(|wave| wave.windows.as_ref()).any(|windows| match windows {
             Windows::Own(own) => (self.gate(own) == Gate::Open) != (before.gate(own) == Gate::Open),
@@ -129,7 +135,7 @@ impl Around {
         })
     }
 
-    /// Whether a wave may touch a cluster now.
+    /// Whether a wave may update a cluster now.
     #[must_use]
     pub fn gate_of(&self, wave: Option<&Wave>, cluster: u32) -> Gate {
         match wave.and_then(|wave| wave.windows.as_ref()) {
@@ -142,13 +148,13 @@ impl Around {
         }
     }
 
-    /// Clusters that their waves may not touch now.
+    /// Clusters that their wave may not update now.
     #[must_use]
-    pub fn shut(&self, policy: &RolloutPolicySpec, places: &Places) -> RoaringBitmap {
-        self.windowed(policy, &by_wave(places)).shut
+    pub fn shut(&self, policy: &RolloutPolicySpec, groups: &Places) -> RoaringBitmap {
+        self.windowed(policy, &by_wave(groups)).shut
     }
 
-    /// The clusters whose waves go by windows.
+    /// The clusters whose wave uses windows.
     pub(super) fn windowed(&self, policy: &RolloutPolicySpec, waves: &Waves) -> Windowed {
         let mut found = Windowed::default();
         for (number, wave) in (0..).zip(&policy.waves) {
@@ -156,9 +162,9 @@ impl Around {
             match windows {
                 Windows::Own(windows) => found.add(self.gate(windows), members),
                 Windows::Cluster => {
-                    let Windowed { open, shut } = &self.gates().clusters;
+                    let Windowed { open, shut: window_closed } = &self.gates().clusters;
                     found.open |= open & members;
-                    found.shut |= shut & members;
+                    found.shut |= window_closed & members;
                 }
             }
         }
@@ -166,7 +172,7 @@ impl Around {
     }
 }
 
-/// When clusters may be touched, as the sources declare it. Of two that declare one, the first counts.
+/// Collects the clusters' maintenance windows. If two sources declare windows for a cluster, the first wins.
 #[must_use]
 pub fn maintenance<'a>(fleet: &Fleet, catalogs: impl IntoIterator<Item = &'a Catalog>) -> Maintenance {
     let (mut found, mut seen) = (BTreeMap::<&[Window], RoaringBitmap>::new(), RoaringBitmap::new());

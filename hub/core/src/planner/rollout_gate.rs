@@ -1,4 +1,4 @@
-//! Rollouts pace moves: of all that could go, what may go now.
+//! Connects a bundle's plan to its rollout, which decides which of the eligible clusters may move now.
 
 use std::collections::BTreeSet;
 
@@ -14,72 +14,70 @@ use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::command::Pair;
 use crate::state::{Bundle, Fleet};
 
-/// What the rollout of a draft's bundle says, and whose windows are open; `None` where its clusters move at once.
-pub(super) fn look((around, standing): (&Around, &Standing), draft: &Draft<'_>) -> Option<(Look, RoaringBitmap)> {
-    let (bundle, members) = (draft.bundle, &*draft.members);
+/// Evaluates the bundle's rollout, and also returns the clusters whose window is open. `None` if there is no rollout.
+pub(super) fn look(
+    (inputs, cluster_index): (&Around, &Standing),
+    bundle_plan: &Draft<'_>,
+) -> Option<(Look, RoaringBitmap)> {
+    let (bundle, members) = (bundle_plan.bundle, &*bundle_plan.members);
     let rollout = bundle.rollout.as_deref()?;
-    let places = members.places();
-    // What was to go is gone.
+    let groups = members.places();
+    // A completed removal counts as healthy.
     let gone = (&(&rollout.moved.0 - &members.given) - &members.wanted) - &bundle.removing.0;
-    let left_alone = &members.off - &draft.open;
-    let Windowed { open, shut } = around.windowed(&rollout.policy, members.waves());
-    let sight = Sight {
-        places,
+    let excluded = &members.off - &bundle_plan.open;
+    let Windowed { open, shut: window_closed } = inputs.windowed(&rollout.policy, members.waves());
+    let rollout_inputs = Sight {
+        places: groups,
         off: &members.off,
-        held: &(&draft.held | &draft.late),
-        left_alone: &left_alone,
-        suspended: &(&left_alone & &members.wanted),
-        away: &around.heard.away,
-        silent: &around.heard.silent,
-        unjoined: &around.heard.unjoined,
-        well: &((bundle.settled() - &standing.uncounted) | gone),
+        held: &(&bundle_plan.held | &bundle_plan.late),
+        left_alone: &excluded,
+        suspended: &(&excluded & &members.wanted),
+        away: &inputs.heard.away,
+        silent: &inputs.heard.silent,
+        unjoined: &inputs.heard.unjoined,
+        well: &((bundle.settled() - &cluster_index.uncounted) | gone),
         broken: &bundle.broken(),
-        // Whoever is not heard may have got what it waits for long ago: its time runs.
-        blocked: &(&draft.blocked - &around.heard.silent),
-        shut: &shut,
-        now_millis: around.now_millis,
-        is_impaired: around.heard.is_impaired,
+        // An offline cluster's dependency may have been met long ago, so its deadline runs.
+        blocked: &(&bundle_plan.blocked - &inputs.heard.silent),
+        shut: &window_closed,
+        now_millis: inputs.now_millis,
+        is_impaired: inputs.heard.is_impaired,
     };
-    let mut look = rollout::look(rollout, &sight);
-    // Whoever leaves was told to by somebody.
-    look.start |= &standing.leaving & (&members.wanted | &members.given);
-    Some((look, open))
+    let mut evaluation = rollout::look(rollout, &rollout_inputs);
+    // An operator requested the cluster's removal, so it does not wait for a wave.
+    evaluation.start |= &cluster_index.leaving & (&members.wanted | &members.given);
+    Some((evaluation, open))
 }
 
-/// Whether a bundle can go back to a release that is kept.
-///
-/// # Errors
-/// Why not, in words that say what to do.
+/// Checks that a bundle can be rolled back to a release. The error is meant for the operator.
 pub fn can_go_back(fleet: &Fleet, facts: &impl Facts, bundle: &Bundle, to: &Digest) -> Result<(), String> {
-    let release = bundle.kept(to).ok_or_else(|| format!("release {} is not kept", to.short()))?;
+    let release = bundle.kept(to).ok_or_else(|| format!("release {} is no longer in the history", to.short()))?;
     let pairs: BTreeSet<Pair> = fleet.as_of(bundle, release).into_iter().map(|(_, pair)| pair).collect();
     match pairs.iter().all(|pair| facts.fits(pair)) {
         true => Ok(()),
         false => Err(format!(
-            "release {} uses variables that Git gives no value any more; revert the commit that took them away",
+            "release {} uses variables that Git no longer defines; revert the commit that removed them",
             to.short()
         )),
     }
 }
 
-/// The clusters that have a bundle, or should, by their places in a policy.
+/// Groups the clusters that have or should have a bundle by the waves of a policy.
 #[must_use]
 pub fn places(fleet: &Fleet, bundle: &Bundle, policy: &RolloutPolicySpec) -> Places {
     let clusters = bundle.goal.keys().chain(bundle.assigned.keys()).copied().collect();
     place(fleet, &clusters, policy, &aside(bundle))
 }
 
-/// Clusters that were silent when their turn came.
 pub(super) fn aside(bundle: &Bundle) -> RoaringBitmap {
     bundle.rollout.as_ref().map(|rollout| rollout.aside.0.clone()).unwrap_or_default()
 }
 
-/// Clusters by their places in a policy.
 pub(super) fn place(
     fleet: &Fleet,
     clusters: &RoaringBitmap,
     policy: &RolloutPolicySpec,
-    aside: &RoaringBitmap,
+    deferred: &RoaringBitmap,
 ) -> Places {
     let clusters = clusters.iter().filter_map(|number| fleet.by_number(number));
     let labelled: Vec<_> = clusters.map(|(name, known)| (known.number, name, known.labels())).collect();
@@ -87,7 +85,7 @@ pub(super) fn place(
         number: *number,
         name,
         labels,
-        is_aside: aside.contains(*number),
+        is_aside: deferred.contains(*number),
     });
     rollout::places(policy, &candidates.collect::<Vec<_>>())
 }

@@ -1,4 +1,4 @@
-//! What a replica would remember beside the log, of clusters that are played.
+//! The unreplicated data that a replica would have about the simulated clusters.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,28 +12,28 @@ use crate::planner::guard::{Facts, Identities};
 use crate::state::command::Pair;
 use crate::status::{Connection, Memory};
 
-pub(super) struct Desk {
-    pub(super) shelf: Shelf,
-    pub(super) dark: BTreeSet<String>,
+pub(super) struct SimulatedStatus {
+    pub(super) facts: Shelf,
+    pub(super) offline: BTreeSet<String>,
     pub(super) around: Around,
 }
 
-impl Facts for Desk {
+impl Facts for SimulatedStatus {
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
-        self.shelf.identities(pair)
+        self.facts.identities(pair)
     }
 
     fn depends_on(&self, variant: &Digest) -> Option<Vec<Dependency>> {
-        self.shelf.depends_on(variant)
+        self.facts.depends_on(variant)
     }
 }
 
-impl Memory for Desk {
+impl Memory for SimulatedStatus {
     fn around(&self) -> Around {
         self.around.clone()
     }
 
     fn connection(&self, cluster: &str) -> Option<Connection> {
-        Some(Connection { connected: !self.dark.contains(cluster), seen_unix_millis: 1, ..Connection::default() })
+        Some(Connection { connected: !self.offline.contains(cluster), seen_unix_millis: 1, ..Connection::default() })
     }
 }

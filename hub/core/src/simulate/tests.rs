@@ -1,4 +1,4 @@
-//! Changes that come to their end, and changes that do not.
+//! Tests of simulated rollouts that complete, fail or roll back.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
@@ -28,57 +28,57 @@ fn story(outcome: &Outcome) -> Vec<&str> {
 }
 
 #[test]
-fn a_sound_change_reaches_everybody_wave_by_wave() {
+fn good_release_reaches_every_cluster_wave_by_wave() {
     let outcome = play(POLICY, |_, _| {});
     assert_eq!(
         story(&outcome),
         [
-            "canary waits for somebody's word, and gets it",
-            "canary begins: one cluster",
-            "canary is well, and soaks",
+            "canary needs approval (granted in this simulation)",
+            "canary starts: 1 cluster",
+            "canary is healthy and soaking",
             "canary is done",
-            "rest begins: 5 clusters, 2 at a time",
+            "rest starts: 5 clusters, 2 at a time",
             "rest is done",
         ]
     );
     assert_eq!((outcome.stopped.clone(), outcome.reached, outcome.wanted), (None, 6, 6));
     assert!(outcome.ended_millis > 600_000 && outcome.ended_millis < 1_200_000, "{}", outcome.ended_millis);
-    assert_eq!(play(POLICY, |_, _| {}), outcome, "the same seed tells the same story");
+    assert_eq!(play(POLICY, |_, _| {}), outcome, "the same seed gives the same outcome");
 }
 
 #[test]
-fn a_canary_that_fails_keeps_the_others_from_harm() {
+fn failed_canary_stops_the_rollout() {
     let outcome = play(POLICY, |number, site| site.fails = number == 0);
     assert_eq!(outcome.reached, 1);
-    assert!(story(&outcome).contains(&"it stops: too many clusters failed in canary"), "{outcome:?}");
+    assert!(story(&outcome).contains(&"the rollout stops: too many clusters failed in canary"), "{outcome:?}");
     assert!(outcome.stopped.is_some());
-    assert!(outcome.ended_millis < 600_000, "it stands still since then: {}", outcome.ended_millis);
+    assert!(outcome.ended_millis < 600_000, "the rollout ends at its last event: {}", outcome.ended_millis);
 }
 
 #[test]
-fn the_dark_hold_nobody_up_and_windows_open_in_time() {
+fn skips_offline_clusters_and_waits_for_windows() {
     let nights = r#"{"waves": [{"windows": "cluster"}]}"#;
     let outcome = play(nights, |number, site| {
         site.is_dark = number == 3;
         site.maintenance = vec![serde_json::from_str(r#"{"schedule": "0 2 * * *", "duration": "3h"}"#).unwrap()];
     });
     assert_eq!((outcome.stopped, outcome.reached, outcome.wanted), (None, 5, 6));
-    assert!(outcome.ended_millis > 3 * 3_600_000, "it is 22:13 at first: {}", outcome.ended_millis);
+    assert!(outcome.ended_millis > 3 * 3_600_000, "the simulation starts at 22:13: {}", outcome.ended_millis);
 }
 
 #[test]
-fn what_goes_back_is_no_good_end() {
+fn rollback_is_reported_as_stopped() {
     let policy = POLICY.replace("\"deadline\"", "\"onFailure\": \"rollback\", \"deadline\"");
     let outcome = play(&policy, |number, site| site.fails = number == 0);
-    let ends = ["c0 failed", "too many clusters failed: those that have it go back to what they had"];
+    let ends = ["c0 failed", "too many clusters failed; rolling the updated clusters back"];
     assert!(story(&outcome).ends_with(&ends), "{outcome:?}");
     assert_eq!(outcome.reached, 0);
-    assert!(outcome.stopped.is_some_and(|why| why.contains("taken back")));
+    assert!(outcome.stopped.is_some_and(|why| why.contains("rolled back")));
     assert!(outcome.ended_millis < 600_000, "{}", outcome.ended_millis);
 }
 
 #[test]
-fn a_sound_change_is_there_by_its_deadline_however_short() {
+fn good_release_meets_a_short_deadline() {
     let outcome = play(r#"{"waves": [{}], "deadline": "15s"}"#, |_, _| {});
     assert_eq!((outcome.stopped, outcome.reached), (None, 6));
 }

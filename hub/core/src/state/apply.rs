@@ -1,4 +1,7 @@
-//! `Fleet::apply`: check and store, or refuse. Planning happens before the log.
+//! `Fleet::apply`: validates a log entry and stores its effects.
+//!
+//! **Invariant:** an entry takes effect completely or not at all. Nothing is planned here; the leader plans before it
+//! proposes the entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,40 +13,30 @@ use crate::state::command::{
     BundleHead, Command, Entry, GoalPart, Observation, Observations, Pair, Publish, Quarantine,
 };
 
-/// What a command answers to whoever proposed it.
+/// The result of one command, returned to its proposer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// It took effect.
     Done,
-    /// An operator's act: its request id and what to tell.
+    /// The result of an operator request.
     Operator {
-        /// The request id.
         request: String,
-        /// What was done.
         message: String,
     },
 }
 
-/// Why an entry was refused; nothing of it took effect.
+/// The reason why an entry was refused. A refused entry has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// Made from another state.
-    #[error("made from revision {made_from}, but the fleet is at {now}")]
-    Parent {
-        /// The revision that the entry names.
-        made_from: u64,
-        /// The present one.
-        now: u64,
-    },
-    /// It names something that is not there.
+    /// The entry was built from another revision of the state.
+    #[error("the entry was built from revision {made_from}, but the fleet state is at revision {now}")]
+    Parent { made_from: u64, now: u64 },
     #[error("there is no {what} {name:?}")]
     Unknown {
-        /// `cluster`, `bundle`, `source` or `token`.
+        /// For example `cluster`, `bundle` or `source`.
         what: &'static str,
-        /// Its name.
         name: String,
     },
-    /// It can't be done, in words that say what to do next.
+    /// Any other reason. The text includes the next step for the operator.
     #[error("{0}")]
     Because(String),
 }
@@ -55,15 +48,12 @@ impl Refused {
 }
 
 impl Fleet {
-    /// Applies one entry: all of it, or nothing.
-    ///
-    /// # Errors
-    /// Why nothing took effect. A refusal is the same on every replica.
+    /// Applies one entry atomically. Every replica gets the same result, including a refusal.
     pub fn apply(&mut self, entry: &Entry) -> Result<Vec<Answer>, Refused> {
         if entry.parent != self.revision {
             return Err(Refused::Parent { made_from: entry.parent, now: self.revision });
         }
-        // A clone costs a few reference counts, and makes a refusal leave no trace.
+        // Work on a clone, which only copies reference counts, so that a refusal leaves no changes behind.
         let mut next = self.clone();
         next.at_unix_millis = next.at_unix_millis.max(entry.at_unix_millis);
         let mut answers = Vec::with_capacity(entry.commands.len());
@@ -81,13 +71,12 @@ impl Fleet {
         Ok(answers)
     }
 
-    /// Whether an entry could carry a command after those that were tried before: tries it on this
-    /// clone.
+    /// Applies a command to this scratch copy and returns whether it succeeded.
     pub(crate) fn tries(&mut self, command: &Command) -> bool {
         self.command(command, &mut BTreeSet::new()).is_ok()
     }
 
-    /// Carries out one command; clusters whose assignments change are added to `moved`.
+    /// Clusters whose assignments change are added to `moved`.
     fn command(&mut self, command: &Command, moved: &mut BTreeSet<u32>) -> Result<Answer, Refused> {
         match command {
             Command::Source { source, url, reference, path, verified } => {
@@ -122,10 +111,10 @@ impl Fleet {
                 self.is_still(cluster, *incarnation)?;
                 self.quarantine(cluster, *reason)?;
             }
-            Command::Recount(told) => self.recount(told, moved)?,
+            Command::Recount(reported) => self.recount(reported, moved)?,
             Command::Observe(observations) => self.observe(observations, moved)?,
             Command::Move(moves) => self.make_moves(moves, moved)?,
-            Command::Operator(act) => return self.operate(act, moved),
+            Command::Operator(operator_request) => return self.operate(operator_request, moved),
             Command::Lapse(lapsed) => self.lapse(lapsed),
             Command::Left { cluster } => self.left(cluster)?,
             Command::JoinReplica { token, replica } => self.join_replica(token, *replica)?,
@@ -138,7 +127,7 @@ impl Fleet {
         Ok(Answer::Done)
     }
 
-    /// What lies here of a publish; what lay here of another one is dropped.
+    /// The staging area of a publish. Parts of any other publish are discarded.
     fn stage(&mut self, publish: Digest) -> &mut Staged {
         let fresh = || Staged { publish, parts: imbl::Vector::new(), heads: imbl::Vector::new() };
         let staged = self.staged.get_or_insert_with(fresh);
@@ -152,10 +141,10 @@ impl Fleet {
         let (at, epoch) = (self.at_unix_millis, self.epoch);
         self.stage(publish.publish);
         let staged = self.staged.take().ok_or_else(|| Refused::unknown("publish", &publish.source))?;
-        let here = staged.parts.len() + staged.heads.len();
-        if here != publish.parts as usize {
+        let staged_parts = staged.parts.len() + staged.heads.len();
+        if staged_parts != publish.parts as usize {
             return Err(Refused::Because(format!(
-                "{here} of {} parts of commit {} are here; it is published anew",
+                "only {staged_parts} of {} parts of commit {} were staged; the commit will be published again",
                 publish.parts, publish.commit
             )));
         }
@@ -166,7 +155,7 @@ impl Fleet {
             while source.heads.len() > limits::HEADS_KEPT {
                 source.heads.pop_front();
             }
-            // The same head once more, for a cluster that joined, says nothing about a rewind.
+            // Only a new head clears a pending rewind. The same head is published again when a cluster joins.
             source.rewind = None;
         }
         source.published_in = epoch;
@@ -202,7 +191,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// A bundle with a new goal, of which the parts come.
+    /// Resets a bundle's goal, which the staged parts then fill in.
     fn begin(&mut self, head: &BundleHead, commit: &str) {
         let mut bundle = self.bundle_or_new(&head.bundle);
         bundle.goal = imbl::OrdMap::new();
@@ -242,16 +231,17 @@ impl Fleet {
 
     fn add_goals(&mut self, part: &GoalPart) -> Result<(), Refused> {
         let pairs: Vec<u32> = part.pairs.iter().map(|pair| self.pairs.intern(*pair)).collect();
-        // Its bodies were stored before it was named here.
+        // The bodies of a pair are stored before it is published, so it is no longer lost.
         for pair in &part.pairs {
             self.lost.remove(pair);
         }
         let mut bundle = self.bundle_or_new(&part.bundle);
         for (cluster, index) in &part.clusters {
             let pair = usize::try_from(*index).ok().and_then(|index| pairs.get(index));
-            let pair =
-                pair.ok_or_else(|| Refused::Because(format!("a goal of {} names no pair {index}", part.bundle)))?;
-            // One that leaves may have been counted on when the goals were made.
+            let pair = pair.ok_or_else(|| {
+                Refused::Because(format!("the goal of bundle {} refers to unknown pair {index}", part.bundle))
+            })?;
+            // The cluster's removal may have started after the goals were computed.
             if self.by_number(*cluster).is_some_and(|(_, known)| known.leaving.is_none()) {
                 bundle.goal.insert(*cluster, *pair);
             }
@@ -261,7 +251,7 @@ impl Fleet {
             for (cluster, index) in &part.clusters {
                 let pair = usize::try_from(*index).ok().and_then(|index| part.pairs.get(index));
                 let variant = pair.map(|pair| pair.variant).unwrap_or_default();
-                // The same release may come again for other clusters.
+                // The same release can be published again for a different set of clusters.
                 for clusters in release.clusters.values_mut() {
                     clusters.0.remove(*cluster);
                 }
@@ -276,8 +266,8 @@ impl Fleet {
         self.bundles.get(name).map_or_else(Bundle::new, |bundle| (**bundle).clone())
     }
 
-    /// A bundle at its goal takes on the guard that the goal brought, and drops what was approved
-    /// or held; one that is declared nowhere and runs nowhere is forgotten.
+    /// Once a bundle is at its goal, activates the goal's guard and clears approvals and holds. A bundle that is
+    /// neither declared nor deployed anywhere is dropped.
     pub(super) fn tidy_bundle(&mut self, name: &str) {
         let mut bundle = self.bundle_or_new(name);
         bundle.drop_stale_approvals();
@@ -316,20 +306,23 @@ impl Fleet {
         self.pairs.sweep(&used);
     }
 
-    /// What a replica says that has not heard yet of a replacement is about the cluster before. 0: any.
+    /// Refuses a command about an earlier incarnation, from a replica that has not seen the replacement yet. 0 matches
+    /// any.
     fn is_still(&self, cluster: &str, incarnation: u64) -> Result<(), Refused> {
         let is_another = |known: &Cluster| incarnation != 0 && known.incarnation != incarnation;
         if self.clusters.get(cluster).is_some_and(is_another) {
-            return Err(Refused::Because(format!("{cluster} was replaced meanwhile")));
+            return Err(Refused::Because(format!("cluster {cluster} has been replaced in the meantime")));
         }
         Ok(())
     }
 
     fn attach(&mut self, cluster: &str, session: u64, presented: u64, uid: &str) -> Result<(), Refused> {
         let known = self.clusters.get_mut(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
-        // It said Hello before it was replaced: what it says of itself is not the next one's.
+        // The Hello predates the replacement, so its uid and session do not belong to the new cluster.
         if known.key.is_none() {
-            return Err(Refused::Because(format!("{cluster} was replaced, and the next one has not joined yet")));
+            return Err(Refused::Because(format!(
+                "cluster {cluster} was replaced, and its replacement has not joined yet"
+            )));
         }
         if session <= known.session {
             return Err(Refused::Because(format!(
@@ -367,21 +360,21 @@ impl Fleet {
                 list.push(item);
             }
         }
-        // Replicas of the version before forget it, and all must come to the same state.
-        let remembers = self.level >= 3;
+        // Replicas below level 3 do not keep this generation, and all replicas must reach the same state.
+        let keeps_generation = self.level >= 3;
         for (name, items) in observations.bundles.iter().zip(by_bundle) {
             let Some(known) = self.bundles.get(name) else {
                 continue;
             };
             let mut bundle = (**known).clone();
             for item in items {
-                // A report from before this assignment says nothing about it.
+                // Ignore reports that predate the current assignment.
                 if bundle.is_late(item.cluster, item.generation) {
                     continue;
                 }
                 match item.seen {
                     Some(seen) if bundle.assigned.contains_key(&item.cluster) => {
-                        if let Some(at) = bundle.unseen.remove(&item.cluster).filter(|_| remembers) {
+                        if let Some(at) = bundle.unseen.remove(&item.cluster).filter(|_| keeps_generation) {
                             bundle.told.insert(item.cluster, at);
                         }
                         bundle.see(item.cluster, seen);
@@ -398,7 +391,7 @@ impl Fleet {
                 }
             }
             if bundle.next.is_some() {
-                // All that is left may be what the guard holds.
+                // If only moves held by the guard remain, the queued goal can start.
                 self.follow_up(&mut bundle);
             }
             self.bundles.insert(name.clone(), Arc::new(bundle));
@@ -453,7 +446,7 @@ impl Fleet {
         }
     }
 
-    /// The pair that a cluster would get by a move now.
+    /// Resolves an interned pair number.
     #[must_use]
     pub fn pair_of(&self, number: Option<u32>) -> Option<Pair> {
         self.pairs.pair(number?)

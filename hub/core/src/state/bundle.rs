@@ -1,4 +1,4 @@
-//! One bundle in Fleet: its goal, what is assigned, and what was seen, as numbers and bits.
+//! The replicated state of one bundle: its goal, assignments and reported status in each cluster.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -15,117 +15,113 @@ use crate::source::catalog::spec::RolloutPolicySpec;
 use crate::state::command::{Bits, Seen};
 use crate::state::rollout::{Rollout, Said};
 
-/// A bundle's part of Fleet. Clusters are numbers; pairs are numbers of the interner.
+/// Clusters are identified by number, and pairs by their number in the [`Interner`](super::Interner).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Bundle {
-    /// Folder that it is read from.
+    /// The bundle's folder in its source.
     pub path: String,
     /// Whether a catalog declares it.
     pub declared: bool,
-    /// What each cluster should run.
+    /// The pair that each cluster should eventually run.
     pub goal: OrdMap<u32, u32>,
-    /// What each cluster must run now.
+    /// The pair that each cluster is told to run now.
     pub assigned: OrdMap<u32, u32>,
-    /// Clusters in which it is on its way out.
+    /// Clusters from which the bundle is being removed.
     pub removing: Bits,
-    /// The generation with which a cluster got what it is assigned, until a report at or above it
-    /// was seen.
+    /// The generation of each cluster's assignment, until a report at or above that generation arrives.
     pub unseen: OrdMap<u32, u64>,
-    /// The same generation once such a report was seen: an earlier one may still come, by a way that was slow.
+    /// The same generation after such a report. It is kept because older reports can still arrive by a slower path.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub told: OrdMap<u32, u64>,
-    /// What clusters may remove; absent where nothing.
+    /// The deletions that each cluster may perform; no entry means none.
     pub permits: OrdMap<u32, Permit>,
-    /// Clusters in which objects went over to other bundles with what is assigned, until that is settled: what such a
-    /// bundle may let go of again meanwhile, this one may delete.
+    /// Clusters where the current assignment transfers objects to other bundles and has not settled yet. If the new
+    /// owner drops such an object in the meantime, this bundle is permitted to delete it too.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub handing: Bits,
-    /// Clusters that said after a recovery that they have the bundle, and were told nothing of it since.
+    /// Clusters that reported this bundle after a hub recovery and have had no new assignment of it since.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub found: Bits,
-    /// Whether its goal is that of a state from before a recovery, and its source has not said it again.
+    /// Whether the goal predates a hub recovery and the source has not been published again.
     #[serde(default, skip_serializing_if = "is_not")]
     pub stale: bool,
     /// Clusters by sync, in the order of `Sync::ALL`.
     pub sync: Vec<Bits>,
     /// Clusters by health, in the order of `Health::ALL`.
     pub health: Vec<Bits>,
-    /// Clusters where somebody changed an object.
+    /// Clusters where an object was changed outside Drover.
     pub drifted: Bits,
-    /// Clusters where the spoke keeps its hands off.
+    /// Clusters whose spoke reports the bundle as suspended.
     pub suspended: Bits,
-    /// Clusters where it was Healthy at least once.
+    /// Clusters where the bundle has been Healthy at least once.
     pub installed: Bits,
-    /// The guard in force.
+    /// The deletion guard in force.
     pub guard: Guard,
-    /// The guard that the goal brings.
+    /// The guard that takes effect once every cluster is at the goal.
     pub goal_guard: Guard,
-    /// How a new goal reaches its clusters; `None`: all at once.
+    /// `None`: a new goal is assigned to all clusters at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<Arc<RolloutPolicySpec>>,
-    /// How the present one does, or did.
+    /// The current or most recent rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Arc<Rollout>>,
-    /// Those before it, newest last.
+    /// Earlier rollouts, newest last.
     #[serde(default, skip_serializing_if = "Vector::is_empty")]
     pub past: Vector<Past>,
-    /// What the last rollout that came to its end brought: newcomers get that while the present one is on its way.
+    /// The goal of the last completed rollout. New clusters get it while the current rollout is in progress.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub proved: OrdMap<u32, u32>,
-    /// Clusters that were away when that went round, and have older content.
+    /// Clusters that were offline during that rollout and still run older content.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub missed: Bits,
-    /// Clusters that have what a rollout brought which did not come to its end: that has proved nothing there.
+    /// Clusters that run content from a rollout that never completed.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub untried: Bits,
-    /// What comes after it.
+    /// A newer goal that waits for the current rollout to end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<Arc<Next>>,
-    /// The release at which somebody holds it, and who; what Git wants waits.
+    /// The release that an operator pinned with a rollback. The goal from Git stays queued until it is unpinned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned: Option<(Digest, Said)>,
-    /// Variants that rollouts brought which ended badly: a goal with one of them waits for somebody's word.
+    /// Variants of failed or aborted rollouts. A goal that contains one starts only when an operator retries it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub rejected: BTreeSet<Digest>,
-    /// What the clusters had, or were to get, in which that ended badly: another pair for each of them is something new.
+    /// The (cluster, pair) combinations of those rollouts. Any other pair for such a cluster counts as new content.
     #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
     pub rejected_in: OrdSet<(u32, u32)>,
-    /// Objects removed lately: by cluster, hour since 1970 and count.
+    /// Recent deletions per cluster, as (hour since 1970, object count).
     pub deleted: OrdMap<u32, Vec<(u64, u64)>>,
-    /// Clusters emptied lately, and the hour.
+    /// Clusters from which the whole bundle was removed recently, with the hour since 1970.
     pub emptied: OrdMap<u32, u64>,
-    /// Moves that the guard holds.
+    /// Moves that the deletion guard holds.
     pub held: OrdMap<u32, GuardHold>,
-    /// Deletions that an operator let go: clusters, and the goal that was shown (`None`: removal).
+    /// Deletions that an operator approved: the cluster and the goal that was reviewed (`None`: removal).
     pub approved: OrdMap<u32, Option<u32>>,
-    /// The present release.
+    /// The latest release in Git.
     pub release: Digest,
-    /// The last releases, newest last.
+    /// Recent releases, newest last.
     pub releases: Vector<Release>,
 }
 
-/// A move that the guard holds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GuardHold {
-    /// Objects that would go.
+    /// The number of objects that would be deleted.
     pub objects: u64,
-    /// Since when.
     pub since_unix_millis: u64,
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde asks for a reference")]
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn is_not(flag: &bool) -> bool {
     !*flag
 }
 
-fn word<T: PartialEq>(all: &[T], word: &T) -> usize {
-    all.iter().position(|one| one == word).unwrap_or_default()
+fn word<T: PartialEq>(all: &[T], value: &T) -> usize {
+    all.iter().position(|one| one == value).unwrap_or_default()
 }
 
 impl Bundle {
-    /// A bundle of which nothing is known.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -135,46 +131,43 @@ impl Bundle {
         }
     }
 
-    /// What a cluster may remove.
     #[must_use]
     pub fn permit(&self, cluster: u32) -> Permit {
         self.permits.get(&cluster).cloned().unwrap_or_default()
     }
 
-    /// Sync of a cluster; Pending where nothing was seen.
+    /// Pending if the cluster has not reported.
     #[must_use]
     pub fn sync(&self, cluster: u32) -> Sync {
         let found = self.sync.iter().position(|bits| bits.0.contains(cluster));
         found.and_then(|at| Sync::ALL.get(at)).copied().unwrap_or(Sync::Pending)
     }
 
-    /// Clusters that were seen with it.
     #[must_use]
     pub fn with_sync(&self, sync: Sync) -> Cow<'_, RoaringBitmap> {
         self.sync.get(word(Sync::ALL, &sync)).map_or_else(Cow::default, |bits| Cow::Borrowed(&bits.0))
     }
 
-    /// Clusters that were seen with it.
     #[must_use]
     pub fn with_health(&self, health: Health) -> Cow<'_, RoaringBitmap> {
         self.health.get(word(Health::ALL, &health)).map_or_else(Cow::default, |bits| Cow::Borrowed(&bits.0))
     }
 
-    /// Health of a cluster; Unknown where nothing was seen.
+    /// Unknown if the cluster has not reported.
     #[must_use]
     pub fn health(&self, cluster: u32) -> Health {
         let found = self.health.iter().position(|bits| bits.0.contains(cluster));
         found.and_then(|at| Health::ALL.get(at)).copied().unwrap_or(Health::Unknown)
     }
 
-    /// Whether a report is from before a cluster got what it is assigned: it says nothing about that, also where it is
-    /// about the same content.
+    /// Whether a report predates the cluster's current assignment. Such a report is ignored even if the content is the
+    /// same.
     #[must_use]
     pub fn is_late(&self, cluster: u32, generation: u64) -> bool {
         self.unseen.get(&cluster).or_else(|| self.told.get(&cluster)).is_some_and(|at| generation < *at)
     }
 
-    /// Whether a cluster said that what is assigned now is Applied and Healthy.
+    /// Whether the cluster reported its current assignment as Applied and Healthy.
     #[must_use]
     pub fn is_settled(&self, cluster: u32) -> bool {
         !self.unseen.contains_key(&cluster)
@@ -182,7 +175,7 @@ impl Bundle {
             && self.health(cluster) == Health::Healthy
     }
 
-    /// Forgets what was seen of a cluster, save that it was Healthy once.
+    /// Clears the reported status, except for `installed`.
     pub(super) fn forget_seen(&mut self, cluster: u32) {
         for bits in self.sync.iter_mut().chain(&mut self.health) {
             bits.0.remove(cluster);
@@ -191,7 +184,7 @@ impl Bundle {
         self.suspended.0.remove(cluster);
     }
 
-    /// A cluster has nothing of the bundle any more. Its goal stays: it may be wanted again.
+    /// Records that the bundle is gone from a cluster. The goal stays, because Git may have added the cluster again.
     pub(super) fn gone(&mut self, cluster: u32) {
         self.forget_seen(cluster);
         self.installed.0.remove(cluster);
@@ -208,7 +201,7 @@ impl Bundle {
         self.approved.remove(&cluster);
     }
 
-    /// Forgets a cluster altogether.
+    /// Removes every trace of a cluster.
     pub(super) fn forget(&mut self, cluster: u32) {
         self.gone(cluster);
         self.unwant(cluster);
@@ -216,7 +209,7 @@ impl Bundle {
         self.emptied.remove(&cluster);
     }
 
-    /// Nobody wants it in a cluster any more: neither now nor by what waits for the end of a rollout.
+    /// Removes a cluster from both the current and the queued goal.
     pub(super) fn unwant(&mut self, cluster: u32) {
         self.goal.remove(&cluster);
         if let Some(next) = self.next.as_mut().filter(|next| next.goal.contains_key(&cluster)) {
@@ -224,27 +217,25 @@ impl Bundle {
         }
     }
 
-    /// What was approved is exactly what was shown: a move to another goal, or one that is no move
-    /// any more, needs a new word.
+    /// An approval covers exactly the move that was reviewed. It is dropped once the goal changes or has been assigned.
     pub(super) fn drop_stale_approvals(&mut self) {
         if self.approved.is_empty() {
             return;
         }
         let approved = std::mem::take(&mut self.approved);
-        let stands = |cluster: &u32, goal: &Option<u32>| {
+        let is_valid = |cluster: &u32, goal: &Option<u32>| {
             let wanted = self.goal.get(cluster);
             *goal == wanted.copied() && wanted != self.assigned.get(cluster)
         };
-        self.approved = approved.into_iter().filter(|(cluster, goal)| stands(cluster, goal)).collect();
+        self.approved = approved.into_iter().filter(|(cluster, goal)| is_valid(cluster, goal)).collect();
     }
 
-    /// Lets a cluster that may still have what it handed over delete as much as another bundle lets go of there, or leave
-    /// it where that one does: nobody names it any more.
+    /// Adds another bundle's permit to this one's. The cluster may still have transferred objects under this bundle,
+    /// and no bundle declares them any more, so this one must delete or orphan them as the new owner would.
     pub(super) fn let_go_along(&mut self, cluster: u32, permit: &Permit) {
         self.permits.insert(cluster, self.permit(cluster).and(permit));
     }
 
-    /// Keeps what a cluster reported.
     pub(super) fn see(&mut self, cluster: u32, Seen(sync, health, flags): Seen) {
         self.forget_seen(cluster);
         if let Some(bits) = self.sync.get_mut(word(Sync::ALL, &sync)) {
@@ -263,17 +254,17 @@ impl Bundle {
         }
     }
 
-    /// Tells its rollout how a cluster is on what it was given.
+    /// Passes a cluster's health on to the rollout.
     pub(super) fn hear(&mut self, cluster: u32, now_millis: u64) {
-        let is_well = self.is_settled(cluster);
+        let is_healthy = self.is_settled(cluster);
         if let Some(rollout) = &mut self.rollout
             && rollout.moved.contains(cluster)
         {
-            Arc::make_mut(rollout).hear(cluster, is_well, now_millis);
+            Arc::make_mut(rollout).hear(cluster, is_healthy, now_millis);
         }
     }
 
-    /// Objects that were removed from a cluster within the guard's span.
+    /// The number of objects deleted from a cluster within the guard's time window.
     #[must_use]
     pub fn deleted_lately(&self, cluster: u32, now_unix_millis: u64) -> u64 {
         let first = now_unix_millis / 3_600_000;
@@ -282,7 +273,7 @@ impl Bundle {
         list.iter().filter(|(hour, _)| *hour > first).map(|(_, count)| count).sum()
     }
 
-    /// Clusters that were emptied within the guard's span.
+    /// The number of clusters emptied within the guard's time window.
     #[must_use]
     pub fn emptied_lately(&self, now_unix_millis: u64) -> u64 {
         let first = (now_unix_millis / 3_600_000).saturating_sub(limits::GUARD_SPAN_SECS / 3600);
@@ -301,17 +292,17 @@ impl Bundle {
         self.deleted.insert(cluster, list);
     }
 
-    /// Forgets what went before the guard's span.
+    /// Drops deletion counts that are older than the guard's time window.
     pub(super) fn forget_deleted(&mut self, now_unix_millis: u64) {
         let first = (now_unix_millis / 3_600_000).saturating_sub(limits::GUARD_SPAN_SECS / 3600);
-        let is_late = |list: &[(u64, u64)]| list.last().is_some_and(|(hour, _)| *hour > first);
-        if !self.deleted.values().all(|list| is_late(list)) {
-            let late = self.deleted.iter().filter(|(_, list)| is_late(list));
-            self.deleted = late.map(|(cluster, list)| (*cluster, list.clone())).collect();
+        let is_recent = |list: &[(u64, u64)]| list.last().is_some_and(|(hour, _)| *hour > first);
+        if !self.deleted.values().all(|list| is_recent(list)) {
+            let recent = self.deleted.iter().filter(|(_, list)| is_recent(list));
+            self.deleted = recent.map(|(cluster, list)| (*cluster, list.clone())).collect();
         }
         if !self.emptied.values().all(|hour| *hour > first) {
-            let late = self.emptied.iter().filter(|(_, hour)| **hour > first);
-            self.emptied = late.map(|(cluster, hour)| (*cluster, *hour)).collect();
+            let recent = self.emptied.iter().filter(|(_, hour)| **hour > first);
+            self.emptied = recent.map(|(cluster, hour)| (*cluster, *hour)).collect();
         }
     }
 
@@ -324,28 +315,27 @@ impl Bundle {
     /// Whether every cluster is assigned its goal, and nothing else.
     #[must_use]
     pub fn is_at_goal(&self) -> bool {
-        // Each report asks this. The maps share nothing, so that comparing them as such looks for common parts in vain.
+        // Runs for every report. The maps share no nodes, so `OrdMap`'s `==` would waste time searching for shared
+        // subtrees.
         self.goal.len() == self.assigned.len() && self.goal.iter().eq(self.assigned.iter())
     }
 
-    /// The guard that came with the goal counts once every cluster is there; tells whether they are.
+    /// Activates the goal's guard if every cluster is at the goal, and returns whether that is the case.
     pub(super) fn adopt_guard(&mut self) -> bool {
-        let is_there = self.is_at_goal();
-        if is_there {
+        let is_at_goal = self.is_at_goal();
+        if is_at_goal {
             self.guard = self.goal_guard.clone();
         }
-        is_there
+        is_at_goal
     }
 }
 
 impl Bits {
-    /// Whether no cluster is in the set.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether a cluster is in the set.
     #[must_use]
     pub fn contains(&self, cluster: u32) -> bool {
         self.0.contains(cluster)
@@ -359,24 +349,26 @@ impl From<RoaringBitmap> for Bits {
 }
 
 impl Bundle {
-    /// Gives a cluster a pair, mostly its goal, or the removal; `stays`: then it keeps some of the objects.
+    /// Assigns a pair to a cluster, or the bundle's removal if `goal` is `None`. `keeps_objects`: some objects survive
+    /// that removal.
     pub(super) fn assign(
         &mut self,
         cluster: u32,
         goal: Option<u32>,
         permit: Option<(&Permit, u64)>,
-        stays: bool,
+        keeps_objects: bool,
         generation: u64,
         at_unix_millis: u64,
     ) {
-        // What was permitted on the way to an assignment that was never reached is still to do.
-        // A removal under way is such a way, too.
+        // If the cluster never completed its previous assignment or removal, the deletions permitted for it are still
+        // pending.
         let is_new = !self.assigned.contains_key(&cluster) && !self.removing.contains(cluster);
         let reached = is_new || self.is_settled(cluster);
         let kept = if reached { Permit::default() } else { self.permit(cluster) };
         let mut all = permit.map_or_else(|| kept.clone(), |(permit, _)| kept.and(permit));
-        // One that was to leave its objects, and came back before the cluster heard of it, leaves what it names no
-        // more. Where it then goes as well, the cluster cannot tell these from those that may be deleted: all stay.
+        // The orphan flag is sticky. If an orphaning removal is reverted before the cluster sees it, objects that are
+        // no longer declared are still orphaned. If the bundle is then removed again, the spoke cannot tell those
+        // objects from deletable ones, so all of them stay.
         all.orphan = kept.orphan || (goal.is_none() && permit.is_some_and(|(permit, _)| permit.orphan));
         if all == Permit::default() {
             self.permits.remove(&cluster);
@@ -391,7 +383,7 @@ impl Bundle {
             self.assigned.insert(cluster, goal);
             self.removing.0.remove(cluster);
         } else {
-            if self.assigned.remove(&cluster).is_some() && !approved && !stays {
+            if self.assigned.remove(&cluster).is_some() && !approved && !keeps_objects {
                 self.emptied.insert(cluster, at_unix_millis / 3_600_000);
             }
             self.removing.0.insert(cluster);
@@ -409,21 +401,21 @@ impl Bundle {
 }
 
 impl Bundle {
-    /// A cluster that has nothing of it gets something else than its goal.
+    /// Assigns a fallback pair to a cluster that does not have the bundle yet.
     pub(super) fn join(&mut self, cluster: u32, pair: u32, generation: u64) {
         self.assigned.insert(cluster, pair);
         self.unseen.insert(cluster, generation);
         self.forget_seen(cluster);
     }
 
-    /// A cluster lets go of the bundle: its objects stay there, owned by nobody.
+    /// Removes the bundle from a cluster and orphans its objects.
     pub(super) fn release(&mut self, cluster: u32, generation: u64) {
         let permit = Permit { orphan: true, ..Permit::default() };
         let was_assigned = self.assigned.remove(&cluster).is_some();
         let was_removed = self.removing.contains(cluster) && self.permits.get(&cluster) == Some(&permit);
         self.held.remove(&cluster);
         self.approved.remove(&cluster);
-        // A spoke that was told the same before is told nothing now: what it said since then counts.
+        // The assignment is unchanged, so the spoke gets no update and its reports remain valid.
         if was_removed && !was_assigned {
             return;
         }
@@ -433,12 +425,11 @@ impl Bundle {
         self.forget_seen(cluster);
     }
 
-    /// Whether a cluster has anything of it, as far as the hub knows.
+    /// Whether the bundle is assigned to the cluster or still being removed from it.
     pub(super) fn is_in(&self, cluster: u32) -> bool {
         self.assigned.contains_key(&cluster) || self.removing.contains(cluster)
     }
 
-    /// What was seen of a cluster.
     #[must_use]
     pub fn seen(&self, cluster: u32) -> Seen {
         let flag = |bits: &Bits, flag| if bits.contains(cluster) { flag } else { 0 };
@@ -459,12 +450,12 @@ mod tests {
         out
     }
 
-    /// Replicas compare digests of their states, and one of them may have begun with a snapshot.
+    /// Replicas compare state digests, and one of them may have started from a snapshot.
     #[test]
-    fn a_set_is_written_alike_whatever_became_of_it() {
+    fn cluster_set_encoding_is_independent_of_its_history() {
         let mut grown = Bits::default();
         let mut read = Bits::default();
-        // Above and below the 4,096 at which a part of it changes its form.
+        // Crosses the 4,096 entries at which a roaring container changes its representation.
         for (first, end) in [(0, 10_000), (2_000, 9_000), (1_000, 70_000), (0, 66_000), (0, 5_000)] {
             for bits in [&mut grown, &mut read] {
                 for number in first..end {

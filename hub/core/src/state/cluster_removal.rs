@@ -1,4 +1,7 @@
-//! Clusters that leave the fleet: first they let go of what they run, then they are forgotten.
+//! Removes clusters from the fleet: first their bundles are orphaned or deleted, then their record is dropped.
+//!
+//! **Invariant:** unless the operator passes `--now`, the record is dropped only after the spoke has durably stored
+//! that it has no bundles.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,19 +11,17 @@ use serde::{Deserialize, Serialize};
 
 use super::{Cluster, Fleet, Refused, stored_text};
 
-/// How a cluster leaves.
+/// A cluster removal in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Leaving {
-    /// Since when.
     pub since_unix_millis: u64,
-    /// Whether the objects of its bundles are deleted, as far as the deletion guard lets them go. Else our marks are
-    /// taken off them, and they stay.
+    /// Whether objects are deleted, subject to the deletion guard. Otherwise they stay and lose their owner labels.
     pub deletes_objects: bool,
 }
 
 impl Fleet {
-    /// Full names of the bundles that a cluster has something of, as far as the hub knows.
+    /// Full names of the bundles that are assigned to a cluster or still being removed from it.
     #[must_use]
     pub fn bundles_in(&self, cluster: &Cluster) -> Vec<&str> {
         let all = self.bundles.iter().filter(|(_, bundle)| bundle.is_in(cluster.number));
@@ -31,13 +32,13 @@ impl Fleet {
         let cluster = self.clusters.get(name).ok_or_else(|| Refused::unknown("cluster", name))?;
         if cluster.declared.is_some() && !cluster.declaration_removed {
             return Err(Refused::Because(format!(
-                "{name} is declared in Git; remove its declaration first, then run this again"
+                "cluster {name} is declared in Git; remove its declaration first, then run this command again"
             )));
         }
         Ok(cluster.clone())
     }
 
-    /// A cluster begins to leave: nothing more is assigned to it, and what it has goes away or is let go of.
+    /// Starts a cluster's removal. It gets no further assignments, and its objects are deleted or orphaned.
     pub(super) fn leave(
         &mut self,
         name: &str,
@@ -55,8 +56,8 @@ impl Fleet {
             }
             Some(one) if !one.deletes_objects => {
                 return Err(Refused::Because(format!(
-                    "{name} leaves the fleet already, and lets go of its objects without deleting them; what is left \
-                     of them can be deleted by hand"
+                    "cluster {name} is already being removed with its objects left in place; delete them \
+                         manually if needed"
                 )));
             }
             Some(one) => one.since_unix_millis,
@@ -81,35 +82,36 @@ impl Fleet {
         Ok(stored_text::cluster_leaving(name, count, deletes_objects))
     }
 
-    /// Whether its spoke could hear that it leaves, and may do what it says.
+    /// Checks that the spoke can receive the removal and is allowed to act on it.
     fn can_be_told(&self, name: &str, cluster: &Cluster) -> Result<(), Refused> {
         if cluster.revoked || cluster.quarantine.is_some() {
-            let why = if cluster.revoked { "its certificates were revoked" } else { "its identity is quarantined" };
+            let reason = if cluster.revoked { "its certificates were revoked" } else { "its identity is quarantined" };
             return Err(Refused::Because(format!(
-                "{why}, so that the spoke of {name} can't be told to let go of anything; `drover cluster remove {name} \
-                 --now` forgets it at once, and its objects keep their marks"
+                "cannot tell the spoke of {name} to release its objects because {reason}; `drover cluster \
+                     remove {name} --now` removes the cluster immediately and leaves Drover's owner labels on \
+                     its objects"
             )));
         }
         let Some((scope, one)) = self.suspensions.get(name).and_then(|all| all.iter().next()) else { return Ok(()) };
         let bundle = if scope == proto_model::suspend::CLUSTER { String::new() } else { format!(" {scope}") };
         Err(Refused::Because(format!(
-            "{name}{bundle} is suspended until {}; run `drover resume {name}{bundle}` first, or wait",
+            "{name}{bundle} is suspended until {}; run `drover resume {name}{bundle}` first, or wait until then",
             time::utc(one.until_unix_millis)
         )))
     }
 
-    /// A cluster that leaves has let go of everything, and its spoke holds nothing any more.
+    /// Completes a removal once the spoke has no bundles left.
     pub(super) fn left(&mut self, name: &str) -> Result<(), Refused> {
         let cluster = self.clusters.get(name).ok_or_else(|| Refused::unknown("cluster", name))?;
         if cluster.leaving.is_none() || !self.bundles_in(cluster).is_empty() {
-            return Err(Refused::Because(format!("{name} does not leave, or has not let go of everything")));
+            return Err(Refused::Because(format!("cluster {name} is not being removed, or still has bundles")));
         }
         self.forget_cluster(&cluster.clone(), name);
         self.note(stored_text::HUB, stored_text::cluster_left(name), "");
         Ok(())
     }
 
-    /// The cluster is forgotten at once; what runs there stays, with our marks on it.
+    /// Drops the cluster's record immediately. Its objects stay, with their owner labels.
     pub(super) fn remove_cluster(&mut self, name: &str) -> Result<String, Refused> {
         let cluster = self.may_go(name)?;
         self.forget_cluster(&cluster, name);
@@ -121,7 +123,8 @@ impl Fleet {
             let mut next = (*known).clone();
             next.forget(cluster.number);
             if next != *known {
-                // The others may be where it should be: then its new guard counts, and what waited for this one goes on.
+                // This may have been the last cluster off the goal, which activates the new guard and starts a queued
+                // goal.
                 next.adopt_guard();
                 self.follow_up(&mut next);
                 self.bundles.insert(bundle, Arc::new(next));

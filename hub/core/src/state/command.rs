@@ -1,7 +1,7 @@
-//! Log entries: what changes the replicated [`Fleet`](crate::state::Fleet).
+//! Log entries and the commands in them, which change the replicated [`Fleet`](crate::state::Fleet).
 //!
-//! An entry is stored as a format byte and CBOR with field names; unknown fields and commands are
-//! refused, so that a replica which can't read an entry stops instead of skipping a part of it.
+//! An entry is a format byte followed by CBOR with field names. Unknown fields and commands fail to decode, so a
+//! replica that cannot read an entry stops instead of skipping part of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,192 +21,163 @@ pub use operator::{Act, Deed, Order};
 /// The format that this version writes.
 pub const FORMAT: u8 = 1;
 
-/// One log entry: commands that take effect together, or not at all.
+/// Commands that take effect together or not at all.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {
-    /// The revision of Fleet that the commands were made from; another one refuses the entry.
+    /// The `Fleet` revision that the commands were built from. The entry is refused at any other revision.
     pub parent: u64,
-    /// The leader's wall clock, milliseconds since 1970. Fleet never lets it run backwards.
+    /// The leader's wall clock. `Fleet` never lets it run backwards.
     pub at_unix_millis: u64,
-    /// The commands, in order.
     pub commands: Vec<Command>,
 }
 
-/// An entry that can't be read.
 #[derive(Debug, thiserror::Error)]
 pub enum BadEntry {
-    /// Written by a later version.
-    #[error("log entry of format {0}, this version reads up to {FORMAT}: upgrade this replica")]
+    /// Written by a newer version.
+    #[error("log entry has format {0}, but this version reads only up to format {FORMAT}; upgrade this replica")]
     Format(u8),
-    /// Not an entry.
-    #[error("log entry can't be decoded: {0}")]
+    #[error("cannot decode log entry: {0}")]
     Decode(String),
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 pub(crate) fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
 impl Entry {
-    /// The bytes of the log.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![FORMAT];
-        // Writing plain data to memory has no way to fail; a cut entry would not decode.
+        // Serializing plain data to memory cannot fail, and a truncated entry would not decode.
         let _ = ciborium::into_writer(self, &mut out);
         out
     }
 
-    /// Reads the bytes of the log.
-    ///
-    /// # Errors
-    /// Written by a later version, or damaged: the replica must stop.
+    /// On an error the replica must stop: the entry is damaged or from a newer version.
     pub fn decode(bytes: &[u8]) -> Result<Self, BadEntry> {
         match bytes.split_first() {
             Some((&FORMAT, rest)) => ciborium::from_reader(rest).map_err(|error| BadEntry::Decode(error.to_string())),
             Some((&other, _)) => Err(BadEntry::Format(other)),
-            None => Err(BadEntry::Decode("it is empty".into())),
+            None => Err(BadEntry::Decode("no data".into())),
         }
     }
 }
 
-/// What one cluster runs, or should run, of one bundle.
+/// The content of one bundle in one cluster: the digests of a variant and of a variable table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Pair {
-    /// Digest of the variant.
     #[serde(rename = "v")]
     pub variant: Digest,
-    /// Digest of the table of variables.
     #[serde(rename = "w")]
     pub variables: Digest,
 }
 
-/// One change of Fleet.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Command {
-    /// What a source is; a change of URL, ref or path forgets its head.
+    /// Adds or updates a source. A changed URL, ref or path discards its accepted head.
     Source {
-        /// Name of the source.
         source: String,
-        /// Where it is read from.
         url: String,
-        /// Branch, tag or commit that is followed.
+        /// The branch, tag or commit to follow.
         reference: String,
         /// Folder within the repository; empty for its root.
         path: String,
-        /// Whether its heads must be signed, so that a start without keys cannot drop that in silence.
+        /// Whether commits must be signed. Stored so that a restart without keys cannot silently disable verification.
         #[serde(default)]
         verified: bool,
     },
-    /// A source is no longer declared, and nothing of it runs anywhere.
+    /// Drops a source that is no longer declared and has no bundles left.
     Forget {
-        /// Name of the source.
         source: String,
     },
-    /// A commit was read and found to be a rewind: held until approved. The accepted head itself
-    /// ends what was held.
+    /// Holds a commit that does not descend from the accepted head until it is approved. Passing the accepted head
+    /// clears the hold.
     Rewind {
-        /// Name of the source.
         source: String,
-        /// The commit that is not a descendant of the accepted head.
         commit: String,
     },
-    /// What a source says of clusters. Goals name clusters by number, so this comes before them.
+    /// Updates cluster declarations. Must precede goals, which refer to clusters by number.
     Declare {
-        /// Name of the source.
         source: String,
-        /// Clusters that are new or have other labels.
+        /// The labels of new or relabelled clusters.
         declared: BTreeMap<String, BTreeMap<String, String>>,
-        /// Clusters whose declaration disappeared.
+        /// Clusters whose declaration was removed.
         undeclared: BTreeSet<String>,
     },
-    /// Results of renderings, by the digest of their inputs.
+    /// Adds render results to the cache.
     Rendered {
-        /// Input digest and variant digest.
+        /// (input digest, variant digest).
         renderings: Vec<(Digest, Digest)>,
     },
-    /// Renderings that nothing needs any more, by the digest of their inputs.
+    /// Drops unused render results, by input digest.
     Collect {
-        /// Input digests.
         renderings: Vec<Digest>,
     },
-    /// A part of a publish: bundles of which its end does not have room to speak.
+    /// Stages bundle metadata that does not fit into the final `Publish`.
     Heads(HeadsPart),
-    /// A part of a publish: the goal of one bundle, or a part of it.
+    /// Stages all or part of one bundle's goal.
     Goal(GoalPart),
-    /// The end of a publish: its parts take effect.
+    /// Commits the staged parts.
     Publish(Publish),
-    /// A token that clusters may join with.
+    /// Adds a join token.
     Token(Token),
-    /// A cluster joined with a token, or came back with the key it enrolled.
+    /// A cluster enrolls with a token, or repeats its enrollment with the same key.
     Enrol {
-        /// Name of the cluster.
         cluster: String,
-        /// Token that admitted it.
         token: String,
-        /// SHA-256 of its public key.
+        /// SHA-256 of the cluster's public key.
         key: Digest,
     },
-    /// A stream of a cluster was accepted.
+    /// Opens a session for a spoke's stream.
     Attach {
-        /// Name of the cluster.
         cluster: String,
-        /// Counter of the session, one more than the last.
+        /// The session number, higher than the previous one.
         session: u64,
-        /// Counter of the session whose token the spoke presented: it has that one, so an older
-        /// one is a clone's. 0: none.
+        /// The session whose token the spoke presented, or 0. From now on an older token indicates a clone.
         presented: u64,
-        /// uid of the cluster's kube-system.
+        /// The UID of the cluster's kube-system namespace.
         uid: String,
-        /// Incarnation of the cluster that was admitted. 0: not said, which is so below level 2.
+        /// The admitted incarnation; always 0 (any) below level 2.
         #[serde(default, skip_serializing_if = "is_zero")]
         incarnation: u64,
     },
-    /// An identity must not be served until an operator replaced it.
+    /// Stops serving a cluster identity until an operator replaces it.
     Quarantine {
-        /// Name of the cluster.
         cluster: String,
-        /// Why.
         reason: Quarantine,
-        /// Incarnation of the cluster that it is about. 0: not said, which is so below level 2.
+        /// The affected incarnation; always 0 (any) below level 2.
         #[serde(default, skip_serializing_if = "is_zero")]
         incarnation: u64,
     },
-    /// What a cluster holds, where a hub that was recovered does not know it.
+    /// Adopts the assignments that a spoke reports after a hub recovery.
     Recount(Recounted),
-    /// What spokes reported, as far as Fleet keeps it.
+    /// Records status from spoke reports.
     Observe(Observations),
-    /// Assignments change.
+    /// Changes assignments.
     Move(BundleMoves),
-    /// An operator's act.
     Operator(Act),
-    /// Suspensions whose time has come are over, by the leader's clocks.
+    /// Ends suspensions that have expired by the leader's clocks.
     Lapse(Vec<Lapsed>),
-    /// A cluster that leaves has let go of everything, and its spoke said that it holds nothing: it is forgotten.
+    /// Completes a cluster's removal, after its spoke confirmed that it has no bundles left.
     Left {
-        /// Name of the cluster.
         cluster: String,
     },
-    /// A new replica of the hub joined with a token.
+    /// A new hub replica joins with a token.
     JoinReplica {
-        /// Token that admitted it.
         token: String,
-        /// Its id.
         replica: u64,
     },
-    /// All voters support this level of behaviour, and it begins.
+    /// Raises the behaviour level, once all voters support it.
     Level(u32),
-    /// So many milliseconds of fleet time went by since the last entry that said so, by the leader's monotonic clock.
+    /// Advances fleet time by this many milliseconds, measured on the leader's monotonic clock.
     Pass(u64),
-    /// A spoke connected that supports other apply rules than are stored for its cluster.
+    /// Stores the apply rules version of a spoke that connected with a different one.
     SpokeRules {
-        /// Name of the cluster.
         cluster: String,
-        /// Incarnation of the cluster.
         incarnation: u64,
         /// The spoke's session. The command is refused once a later session exists.
         session: u64,
@@ -216,240 +187,214 @@ pub enum Command {
 }
 
 impl Command {
-    /// Whether the leader makes it itself, from what it knows; nobody asks for it.
+    /// Whether the leader generates this command itself, so that no caller waits for its result.
     #[must_use]
     pub fn is_the_leaders(&self) -> bool {
         matches!(self, Self::Observe(_) | Self::Move(_) | Self::Lapse(_) | Self::Pass(_))
     }
 }
 
-/// A suspension that is over.
+/// An expired suspension.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Lapsed {
-    /// Name of the cluster.
     pub cluster: String,
     /// Full name of the bundle, or `*` for the whole cluster.
     pub scope: String,
-    /// Which: another one in its place goes on.
+    /// Distinguishes it from a newer suspension of the same scope, which stays in force.
     pub id: u64,
 }
 
-/// A part of the goal of one bundle.
+/// All or part of one bundle's goal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GoalPart {
-    /// Which publish: parts of another one are dropped.
+    /// Identifies the publish. Staged parts of any other publish are discarded.
     pub publish: Digest,
-    /// Full name of the bundle.
     pub bundle: String,
-    /// What clusters should run.
     pub pairs: Vec<Pair>,
-    /// Clusters, by number, and the index of their pair.
+    /// (cluster number, index into `pairs`).
     pub clusters: Vec<(u32, u32)>,
 }
 
-/// A part of what a publish says about bundles beside their goals.
+/// The overflow of a [`Publish`]'s bundle lists.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HeadsPart {
-    /// Which publish: parts of another one are dropped.
+    /// Identifies the publish. Staged parts of any other publish are discarded.
     pub publish: Digest,
-    /// As in [`Publish::bundles`].
     pub bundles: Vec<BundleHead>,
-    /// As in [`Publish::gone`].
     pub gone: Vec<String>,
 }
 
-/// The end of a publish.
+/// The final command of a publish.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Publish {
-    /// Which publish.
     pub publish: Digest,
-    /// Name of the source.
     pub source: String,
-    /// The commit that it comes from.
     pub commit: String,
-    /// Digest of the catalog's body.
+    /// Digest of the catalog body.
     pub catalog: Digest,
-    /// Digest of the body with the defects.
+    /// Digest of the defects body.
     pub defects: Digest,
-    /// Bundles whose goal changed, beside those of [`HeadsPart`]s: their parts came before.
+    /// Bundles whose goal changed, in addition to those in [`HeadsPart`]s.
     pub bundles: Vec<BundleHead>,
-    /// Bundles of the source that are no longer declared, beside those of [`HeadsPart`]s.
+    /// Bundles that are no longer declared, in addition to those in [`HeadsPart`]s.
     pub gone: Vec<String>,
-    /// Parts that came before. Where one is missing the publish is refused: a goal that is not
-    /// whole would read as a removal.
+    /// The number of staged parts. If one is missing the publish is refused, because a partial goal would look like a
+    /// removal.
     pub parts: u32,
-    /// What is not known of the commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gap: Option<Gap>,
 }
 
-/// What is not known of a head, since bundles are defective or still being rendered: they may name any object.
+/// The part of a commit that is unknown because bundles are defective or still rendering. Such bundles could declare
+/// any object.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Gap {
-    /// The clusters that they select; all, where a declaration can't be read.
+    /// The clusters that those bundles target; all clusters if a declaration cannot be parsed.
     pub clusters: Bits,
-    /// Full name of the bundle, where it is known to be but one.
+    /// Full name of the bundle, if exactly one is affected.
     pub only: Option<String>,
 }
 
-/// What a publish says about one bundle beside its goal.
+/// A bundle's metadata in a publish.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BundleHead {
-    /// Full name.
     pub bundle: String,
-    /// Address of the release.
     pub release: Digest,
-    /// Folder that it is read from.
+    /// The bundle's folder in its source.
     pub path: String,
-    /// The guard that the release brings; it is in force once the release is everywhere.
+    /// Takes effect once the release is assigned to every cluster.
     pub guard: Guard,
-    /// How it reaches the clusters; `None`: all at once.
+    /// `None`: all clusters at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<Arc<RolloutPolicySpec>>,
 }
 
-/// A join token, as far as it is stored.
+/// The stored form of a join token.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Token {
-    /// Public name of the token.
     pub id: String,
-    /// SHA-256 of its secret.
+    /// SHA-256 of the secret.
     pub secret: Digest,
-    /// Globs of the cluster names that it admits.
+    /// Globs for the cluster names that may join.
     pub names: Vec<String>,
-    /// Labels of the clusters that join with it.
+    /// Labels given to clusters that join with this token.
     pub labels: BTreeMap<String, String>,
-    /// How often it may be used.
+    /// The maximum number of clusters that may join.
     pub uses: u32,
-    /// End of its life, milliseconds since 1970.
     pub expires_unix_millis: u64,
 }
 
-/// Why an identity is not served.
+/// The reason why a cluster identity is no longer served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Quarantine {
-    /// Two spokes use it.
+    /// Two spokes use the same identity.
     DuplicateIdentity,
-    /// Another cluster answers under it.
+    /// The identity was used from a different Kubernetes cluster.
     OtherCluster,
-    /// It presented a fence that this hub never gave.
+    /// The spoke presented a fence that this hub never issued.
     ForeignFence,
 }
 
-/// What a cluster holds, as far as it is not what the hub assigned; a part of it where `is_last` is not set.
+/// The differences between a spoke's assignments and the recovered hub's record of them. May span several commands.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Recounted {
-    /// Name of the cluster.
     pub cluster: String,
-    /// The session in which its spoke said so.
+    /// The session in which the spoke reported them.
     pub session: u64,
-    /// The generation that it holds: what is assigned next lies above it, so that old reports stay old.
+    /// The spoke's generation. New assignments get a higher one, so that earlier reports stay stale.
     pub generation: u64,
-    /// Bundles that it has otherwise than the hub knows.
+    /// Bundles whose assignment differs from the hub's record.
     pub held: Vec<Counted>,
-    /// Full names of bundles that the hub thought it had.
+    /// Bundles in the hub's record that the spoke does not have.
     pub gone: Vec<String>,
-    /// Whether nothing follows.
     pub is_last: bool,
 }
 
-/// What a cluster has of one bundle.
+/// A spoke's assignment of one bundle.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Counted {
-    /// Full name.
     pub bundle: String,
-    /// What it runs; `None`: the bundle is on its way out.
+    /// `None`: the bundle is being removed.
     pub run: Option<Pair>,
-    /// What it may remove.
     pub permit: Permit,
-    /// Body: the identities of its objects, where the hub has lost the variant.
+    /// Digest of a body that lists the objects, if the hub has lost the variant.
     pub objects: Option<Digest>,
 }
 
-/// Reports of many clusters, folded into one command.
+/// Reports from many clusters, batched into one command.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Observations {
-    /// Full names of the bundles spoken of.
+    /// Full bundle names.
     pub bundles: Vec<String>,
-    /// One for each cluster and bundle.
     pub items: Vec<Observation>,
 }
 
-/// What one cluster reported of one bundle. The leader has checked that it is about what is
-/// assigned now; the entry's parent keeps that true.
+/// One cluster's report on one bundle. The leader has checked that it matches the current assignment, and the entry's
+/// parent revision guarantees that it still does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Observation {
-    /// Cluster, by number.
     #[serde(rename = "c")]
     pub cluster: u32,
     /// Index into `Observations::bundles`.
     #[serde(rename = "b")]
     pub bundle: u32,
-    /// The generation that the report was about.
     #[serde(rename = "g")]
     pub generation: u64,
-    /// What was seen; `None` when the bundle is gone from the cluster.
+    /// `None` when the bundle is gone from the cluster.
     #[serde(rename = "s")]
     pub seen: Option<Seen>,
 }
 
-/// The facts that Fleet keeps of a report.
+/// The part of a report that is replicated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seen(
-    /// Sync.
     pub Sync,
-    /// Health.
     pub Health,
     /// Flags: 1 drifted, 2 suspended, 4 installed.
     pub u8,
 );
 
-/// Moves of one bundle: clusters that take its goal now.
+/// The moves of one bundle. A move assigns a cluster its goal, or the bundle's removal if it has none.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BundleMoves {
-    /// Full name.
     pub bundle: String,
-    /// Clusters, by number, that are assigned their goal (or, without one, the removal).
+    /// The clusters that move.
     pub clusters: Bits,
-    /// What they may remove, and how many objects of it the guard counts; clusters that are not
-    /// listed remove nothing.
+    /// (cluster, permit, deletions that count against the guard). Clusters without an entry may delete nothing.
     pub permits: Vec<(u32, Permit, u64)>,
-    /// Moves that the guard holds, by the number of objects that would go. Replaces the list
-    /// before.
+    /// Moves that the guard holds, grouped by the number of objects to delete. Replaces the previous list.
     pub held: Vec<(u64, Bits)>,
-    /// Clusters of these that lose the bundle and keep some of its objects, or hand them over to another one: they are
-    /// not emptied.
+    /// Moving clusters that lose the bundle but keep or transfer some of its objects, and so do not count as emptied.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub stays: Bits,
-    /// Clusters of these in which objects go over to another bundle.
+    /// Moving clusters in which objects are transferred to another bundle.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub hands: Bits,
-    /// The bundles that become their one owner, by full name, and where.
+    /// The bundles that become the sole owner of those objects, and in which clusters.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub takers: BTreeMap<String, Bits>,
-    /// Clusters of these in which objects that ask for it stay, owned by nobody.
+    /// Moving clusters in which objects are orphaned because of their prune policy.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub leaves: Bits,
-    /// Clusters that have nothing of the bundle yet, or missed what has proved itself since, and get that while newer
-    /// content is on its way.
+    /// Clusters that get the last proven release while they wait for their wave, because they are new or missed it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub joins: Vec<(Pair, Bits)>,
-    /// Steps of the bundle's rollout, which come before its clusters move.
+    /// Rollout steps, applied before the moves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<Step>,
-    /// What spokes said last in clusters that fail with these steps, where it can be told.
+    /// The last status message of each cluster that fails in these steps, if known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub words: Vec<(u32, String)>,
 }
@@ -480,7 +425,7 @@ impl<'de> Deserialize<'de> for Bits {
                 RoaringBitmap::deserialize_from(bytes).map(Bits).map_err(E::custom)
             }
         }
-        // Not `deserialize_bytes`: ciborium gives no more than 4 KiB that way.
+        // Not `deserialize_bytes`, which ciborium limits to 4 KiB.
         deserializer.deserialize_byte_buf(Visitor)
     }
 }

@@ -1,4 +1,4 @@
-//! Pairs of (variant digest, variables digest) as small numbers.
+//! Interns (variant digest, variables digest) pairs as small numbers.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::command::Pair;
 
-/// Numbers for pairs. A number means one pair until it is swept, and is never used again.
+/// A number refers to one pair until it is swept, and is never reused.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Interner {
@@ -18,7 +18,6 @@ pub struct Interner {
 }
 
 impl Interner {
-    /// The number of a pair, a new one where it has none.
     pub fn intern(&mut self, pair: Pair) -> u32 {
         if let Some(number) = self.by_pair.get(&pair) {
             return *number;
@@ -30,25 +29,23 @@ impl Interner {
         number
     }
 
-    /// The pair behind a number.
     #[must_use]
     pub fn pair(&self, number: u32) -> Option<Pair> {
         self.by_number.get(&number).copied()
     }
 
-    /// All pairs in use.
     pub fn iter(&self) -> impl Iterator<Item = &Pair> {
         self.by_pair.keys()
     }
 
-    /// Whether enough numbers were given since the last sweep to make one worth its cost.
+    /// Whether enough numbers were allocated since the last sweep to justify another.
     #[must_use]
     pub fn wants_sweep(&self) -> bool {
         let live = self.by_number.len() as u32;
         self.next.saturating_sub(self.swept_at) > 1_000 + live / 2
     }
 
-    /// Forgets every pair that is not in use.
+    /// Drops every pair whose number is not in `used`.
     pub fn sweep(&mut self, used: &BTreeSet<u32>) {
         let kept = self.by_number.iter().filter(|(number, _)| used.contains(number));
         self.by_number = kept.map(|(number, pair)| (*number, *pair)).collect();

@@ -1,7 +1,10 @@
-//! The level of behaviour of the hub: what an entry means is a function of Fleet, the entry, and this number.
+//! The behaviour level, which versions the semantics of `Fleet::apply`.
 //!
-//! A replica of a later version supports a higher level and behaves as the present one until every voter supports the
-//! higher one, too; then the level rises by an entry, at the same place of the log for all.
+//! A newer replica keeps the current level's behaviour until every voter supports a higher one. A log entry then raises
+//! the level, at the same log position on all replicas.
+//!
+//! **Invariant:** the effect of an entry may change only with the level. The same holds for the fields of a snapshot,
+//! because replicas reject unknown fields.
 
 use super::{Fleet, LEVEL, Refused};
 use crate::state::command::{Command, Entry};
@@ -9,21 +12,22 @@ use crate::state::command::{Command, Entry};
 impl Fleet {
     pub(super) fn raise(&mut self, level: u32) -> Result<(), Refused> {
         if level <= self.level {
-            return Err(Refused::Because(format!("the hub is at level {} already", self.level)));
+            return Err(Refused::Because(format!("the hub is already at level {}", self.level)));
         }
         self.level = level;
         Ok(())
     }
 }
 
-/// The level to which the hub can rise: above the present one, and supported by all voters. `None` of one: it is not heard.
+/// The highest level that all voters support, if it is above the current one. An unreachable voter (`None`) prevents a
+/// raise.
 #[must_use]
-pub fn agreed(present: u32, supported: impl IntoIterator<Item = Option<u32>>) -> Option<u32> {
+pub fn agreed(current: u32, supported: impl IntoIterator<Item = Option<u32>>) -> Option<u32> {
     let all: Option<Vec<u32>> = supported.into_iter().collect();
-    all?.into_iter().min().filter(|level| *level > present)
+    all?.into_iter().min().filter(|level| *level > current)
 }
 
-/// The level that an entry brings and that this version does not support: it must not go on.
+/// The level that an entry activates, if this version does not support it. The replica must then stop.
 #[must_use]
 pub fn too_new(entry: &Entry) -> Option<u32> {
     entry.commands.iter().find_map(|command| match command {
@@ -37,15 +41,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_rises_once_every_voter_supports_more() {
+    fn level_rises_once_every_voter_supports_it() {
         assert_eq!(agreed(1, [Some(2), Some(1), Some(3)]), None);
-        assert_eq!(agreed(1, [Some(2), None, Some(3)]), None, "one that is not heard may be an older one");
+        assert_eq!(agreed(1, [Some(2), None, Some(3)]), None, "an unreachable voter may be an older version");
         assert_eq!(agreed(1, [Some(2), Some(2), Some(3)]), Some(2));
         assert_eq!(agreed(2, [Some(2), Some(2), Some(3)]), None);
     }
 
     #[test]
-    fn it_never_falls_and_an_older_version_stops() {
+    fn level_never_falls_and_stops_older_versions() {
         let mut fleet = Fleet::new("h");
         let entry = |parent, level| Entry { parent, at_unix_millis: 0, commands: vec![Command::Level(level)] };
         assert!(fleet.apply(&entry(0, fleet.level)).is_err());

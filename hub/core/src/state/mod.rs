@@ -1,13 +1,16 @@
-//! The replicated value: what must survive the loss of any process, and nothing else.
+//! [`Fleet`], the replicated state: everything that must survive the loss of any process, and nothing else.
 //!
-//! **Stored**, and why: accepted heads (so that a rewind is noticed), catalogs and variants by
-//! digest (so that a new leader goes on without Git), goals and assignments (what is promised to
-//! clusters), generations and sessions (the fence), sync and health as bits (rollouts count on
-//! them), tokens and keys (who may speak), acts of operators and holds of the guard.
-//! **Not stored**: who is attached, details of reports, why a cluster waits. Those are derived, or
-//! live in the memory of a replica.
+//! **Stored:**
+//! - accepted heads, to detect a rewind;
+//! - digests of catalogs and variants, so that a new leader can continue without Git;
+//! - goals and assignments, with the generations and sessions that form the fence;
+//! - sync and health bitmaps, which rollouts depend on;
+//! - join tokens, cluster keys, operator requests and guard holds.
 //!
-//! Everything is made of maps that clone cheaply: a snapshot is a clone.
+//! **Not stored:** connections, report details and the reasons why a cluster waits. These are derived or kept in a
+//! replica's memory.
+//!
+//! All collections are persistent data structures, so a snapshot is a cheap clone.
 
 mod apply;
 mod bundle;
@@ -56,171 +59,153 @@ use crate::state::command::{Gap, GoalPart, HeadsPart, Pair, Quarantine, Token};
 
 /// The format that this version writes.
 pub const FORMAT: u8 = 1;
-/// The level of behaviour of [`Fleet::apply`] that this version supports.
+/// The highest behaviour level of [`Fleet::apply`] that this version supports.
 pub const LEVEL: u32 = 4;
-/// The level at which every log begins, whichever version reads it. It stays when [`LEVEL`] rises: a replica without a
-/// snapshot applies the log from its first entry, and must make of it what older ones made.
+/// The level at which every log starts. It must not follow [`LEVEL`]: a replica without a snapshot replays the log from
+/// the first entry and must reach the same state as older replicas did.
 const FIRST_LEVEL: u32 = 3;
-/// The level from which on there are rollouts.
+/// The first level that supports rollouts.
 pub const ROLLOUT_LEVEL: u32 = 3;
 /// The first level at which the apply rules of each spoke are stored.
 pub const SPOKE_RULES_LEVEL: u32 = 4;
 
-/// The replicated value.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fleet {
-    /// Level of behaviour that all voters support.
+    /// The behaviour level that all voters support.
     pub level: u32,
-    /// The hub: 32 hexadecimal digits.
+    /// 32 hexadecimal digits.
     pub hub_id: String,
-    /// Rises only when the hub is restored or recovered by force.
+    /// Increases only when the hub is restored or force-recovered.
     pub epoch: u64,
-    /// Rises by one with each entry that took effect; the parent of the next one.
+    /// The number of applied entries; the parent of the next one.
     pub revision: u64,
-    /// The latest wall time in the log, milliseconds since 1970.
+    /// The latest wall-clock time in the log.
     pub at_unix_millis: u64,
-    /// Fleet time, in milliseconds: it stands still while nobody leads.
+    /// Fleet time, which drives soaks and deadlines. It stops while there is no leader.
     #[serde(default)]
     pub clock_millis: u64,
-    /// Until when an operator wants silence taken for what it is, although the hub may be the cause. Fleet time, in
-    /// milliseconds.
+    /// The fleet time until which an operator has overridden the "hub impaired" check, so that disconnected clusters
+    /// count as offline.
     #[serde(default, skip_serializing_if = "crate::state::command::is_zero")]
     pub trusts_silence_until: u64,
-    /// Sources by name.
     pub sources: OrdMap<String, Source>,
-    /// Clusters by name.
     pub clusters: OrdMap<String, Cluster>,
     /// Names of clusters by number.
     pub names: OrdMap<u32, String>,
-    /// The number of the next cluster; numbers are never used twice.
+    /// Cluster numbers are never reused.
     pub next_number: u32,
-    /// The incarnation of the next cluster: above that of any that left, so that a name that comes
-    /// back never means an old fence again.
+    /// Higher than the incarnation of any removed cluster, so that a reused name never matches an old fence.
     pub next_incarnation: u64,
     /// Bundles by full name.
     pub bundles: OrdMap<String, Arc<Bundle>>,
-    /// What is assigned or wanted, as numbers.
     pub pairs: Interner,
-    /// Renderings by the digest of their inputs.
+    /// The render cache: variant digests by input digest.
     pub renderings: OrdMap<Digest, Digest>,
-    /// Parts of the publish under way, by publish.
+    /// The parts of a publish in progress.
     pub staged: Option<Staged>,
     /// Join tokens by id.
     pub tokens: OrdMap<String, TokenState>,
-    /// Results of operators' requests, by request id.
+    /// Results of operator requests, by request id.
     pub requests: OrdMap<String, Request>,
-    /// What operators did, oldest first.
+    /// Oldest first.
     pub audit: Vector<Audit>,
-    /// What operators want to be left alone for a while, by cluster. What is here is in force.
+    /// Active suspensions, by cluster.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub suspensions: OrdMap<String, Suspensions>,
-    /// Tokens for new replicas of the hub, by id.
+    /// Join tokens for hub replicas, by id.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub replica_tokens: OrdMap<String, ReplicaToken>,
-    /// Why nothing moves, where the hub came back from an older state and nobody let it go on yet.
+    /// Set from a hub recovery until an operator resumes the hub. No assignment changes in between.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<Recovery>,
-    /// Pairs of which a body was lost, and what they give a cluster, as spokes told: a body, where one did.
+    /// Pairs whose bodies were lost. The value is the digest of their object list, if a spoke has reported it.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub lost: OrdMap<Pair, Option<Digest>>,
 }
 
-/// A Git repository and the ref that is followed.
+/// A Git repository and the ref to follow.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Source {
-    /// Where it is read from.
     pub url: String,
-    /// Branch, tag or commit that is followed.
+    /// A branch, tag or commit.
     pub reference: String,
     /// Folder within the repository; empty for its root.
     pub path: String,
-    /// Whether its heads must be signed.
+    /// Whether commits must be signed.
     #[serde(default)]
     pub verified: bool,
     /// The accepted head.
     pub head: Option<Head>,
-    /// Commits that were heads, oldest first.
+    /// Recently accepted commits, oldest first.
     pub heads: Vector<String>,
-    /// A head that is not a descendant of the accepted one, waiting for approval.
     pub rewind: Option<Rewind>,
-    /// The epoch in which it said last what it wants.
+    /// The epoch of the last publish.
     #[serde(default)]
     pub published_in: u64,
 }
 
-/// An accepted head.
+/// An accepted commit.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Head {
-    /// The commit.
     pub commit: String,
-    /// Body: the catalog.
+    /// Digest of the catalog body.
     pub catalog: Digest,
-    /// Body: the defects.
+    /// Digest of the defects body.
     pub defects: Digest,
-    /// What is not known of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gap: Option<Gap>,
     /// When it was accepted.
     pub at_unix_millis: u64,
 }
 
-/// A rewind that waits.
+/// A commit that does not descend from the accepted head, and therefore needs approval.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rewind {
-    /// The commit that would become the head.
     pub commit: String,
-    /// Since when it waits.
     pub since_unix_millis: u64,
-    /// Whether an operator said that it is meant.
     pub approved: bool,
 }
 
-/// A cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
-    /// Its number, for bitmaps.
+    /// Identifies the cluster in bitmaps.
     pub number: u32,
-    /// Rises when the cluster behind the name is replaced.
+    /// Increases when the cluster behind the name is replaced.
     pub incarnation: u64,
-    /// Rises by one with each change of its assignments.
+    /// Increases with each change of the cluster's assignments.
     pub generation: u64,
     /// Labels from Git.
     pub declared: Option<BTreeMap<String, String>>,
-    /// The source that declares it.
     pub declared_by: Option<String>,
-    /// Whether a declaration was there and went away: labels and assignments stay as they are.
+    /// Whether its declaration was removed from Git. Labels and assignments then stay unchanged.
     pub declaration_removed: bool,
-    /// Labels of the token that it joined with.
     pub token_labels: BTreeMap<String, String>,
-    /// SHA-256 of its public key; `None` until it joined.
+    /// SHA-256 of its public key; `None` until it enrolls.
     pub key: Option<Digest>,
-    /// The token that it joined with.
+    /// The id of its join token.
     pub token: Option<String>,
-    /// uid of its kube-system; `None` until it attached.
+    /// The UID of its kube-system namespace; `None` until it first connects.
     pub uid: Option<String>,
-    /// Counter of its sessions.
+    /// The number of its latest session.
     pub session: u64,
-    /// The newest session of which the spoke has shown the token: one with an older token is a
-    /// clone. Welcomes after it may all have been lost on their way.
+    /// The newest session whose token the spoke has presented. An older token indicates a clone. This can lag behind
+    /// `session`, because Welcome messages can be lost.
     pub presented: u64,
-    /// Whether its certificates are worth nothing any more.
     pub revoked: bool,
-    /// The revision that revoked them last; 0: none did. Nobody joins under the name with a token
-    /// made before, not even after the cluster was replaced: it may be in the same wrong hands.
+    /// The revision of the last revocation, or 0. Join tokens created before it may be compromised too, so they cannot
+    /// enroll this name even after a replacement.
     pub revoked_at: u64,
-    /// Why it is not served.
     pub quarantine: Option<Quarantine>,
-    /// Since when it is known, or, where it was replaced, may join anew.
+    /// When the cluster was added or last replaced.
     pub since_unix_millis: u64,
-    /// Whether it is on its way out of the fleet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving: Option<Leaving>,
-    /// The epoch in which it said what it holds; it is asked once in each but the first.
+    /// The epoch in which its spoke last resynchronized. This happens once after each hub recovery.
     #[serde(default)]
     pub counted_in: u64,
     /// The newest apply rules that its spoke supports; `None` until a spoke reports more than the baseline.
@@ -228,17 +213,15 @@ pub struct Cluster {
     pub apply_rules: Option<u32>,
 }
 
-/// One session of a spoke: later ones are greater.
+/// Identifies a spoke's session. Later sessions compare greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SessionId {
-    /// The incarnation of its cluster.
     pub incarnation: u64,
-    /// The counter within that.
     pub number: u64,
 }
 
 impl Cluster {
-    /// The session that was opened last.
+    /// The latest session.
     #[must_use]
     pub fn session_id(&self) -> SessionId {
         SessionId { incarnation: self.incarnation, number: self.session }
@@ -250,7 +233,7 @@ impl Cluster {
         self.apply_rules.unwrap_or(BASELINE_APPLY_RULES)
     }
 
-    /// Labels as selectors see them: those from Git win over those of the token.
+    /// The labels that selectors match. Labels from Git override those from the join token.
     #[must_use]
     pub fn labels(&self) -> BTreeMap<String, String> {
         let mut labels = self.token_labels.clone();
@@ -258,83 +241,72 @@ impl Cluster {
         labels
     }
 
-    /// Whether anything may be assigned to it: it is declared, or its token gave it labels, and it does not leave.
+    /// Whether the cluster can receive bundles: it is declared or has token labels, and is not being removed.
     #[must_use]
     pub fn is_assignable(&self) -> bool {
         self.leaving.is_none() && (self.declared.is_some() || !self.token_labels.is_empty())
     }
 
-    /// Whether it keeps what it has since Git no longer declares it: nobody has said that it leaves.
+    /// Whether Git no longer declares the cluster and no operator has removed it yet.
     #[must_use]
     pub fn is_undeclared(&self) -> bool {
         self.declaration_removed && self.leaving.is_none()
     }
 }
 
-/// Parts of a publish that has not ended.
+/// The parts of a publish that has not been committed yet.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Staged {
-    /// Which publish.
     pub publish: Digest,
-    /// Its goals, in order.
     pub parts: Vector<Arc<GoalPart>>,
-    /// What it says of bundles beside.
     pub heads: Vector<Arc<HeadsPart>>,
 }
 
-/// A join token and what became of it.
+/// A join token and its usage.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TokenState {
-    /// The token.
     pub token: Token,
-    /// The revision that made it.
+    /// The revision that created it.
     pub made_at: u64,
     /// Clusters that joined with it.
     pub used: OrdSet<String>,
 }
 
-/// The result of an operator's request.
+/// The stored result of an operator request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Request {
-    /// When it was carried out.
     pub at_unix_millis: u64,
-    /// What was answered.
     pub answer: String,
 }
 
-/// One line of the audit trail.
+/// One line of the audit log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Audit {
-    /// When.
     pub at_unix_millis: u64,
-    /// Who.
     pub who: String,
-    /// What.
     pub what: String,
-    /// Why, in the operator's words; may be empty.
+    /// The operator's reason; may be empty.
     pub why: String,
 }
 
-/// A stored Fleet that can't be read.
 #[derive(Debug, thiserror::Error)]
 pub enum BadFleet {
-    /// Written by a later version.
-    #[error("snapshot of format {0}, this version reads up to {FORMAT}: upgrade this replica")]
+    /// Written by a newer version.
+    #[error("snapshot has format {0}, but this version reads only up to format {FORMAT}; upgrade this replica")]
     Format(u8),
-    /// It says what only a later version understands.
-    #[error("the hub is at level {0}, this version supports up to {LEVEL}: upgrade this replica")]
+    #[error(
+        "the hub is at behaviour level {0}, but this version supports only up to level {LEVEL}; upgrade this replica"
+    )]
     Level(u32),
-    /// Not a Fleet.
-    #[error("snapshot can't be decoded: {0}")]
+    #[error("cannot decode snapshot: {0}")]
     Decode(String),
 }
 
 impl Fleet {
-    /// The Fleet of a hub that has just been made.
     #[must_use]
     pub fn new(hub_id: impl Into<String>) -> Self {
         Self {
@@ -364,19 +336,16 @@ impl Fleet {
         }
     }
 
-    /// The bytes of a snapshot: a format byte and CBOR with field names.
+    /// Encodes a snapshot: a format byte followed by CBOR with field names.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![FORMAT];
-        // Writing plain data to memory has no way to fail; a cut snapshot would not decode.
+        // Serializing plain data to memory cannot fail, and a truncated snapshot would not decode.
         let _ = ciborium::into_writer(self, &mut out);
         out
     }
 
-    /// Reads the bytes of a snapshot.
-    ///
-    /// # Errors
-    /// Written by a later version, or damaged: the replica must stop.
+    /// On an error the replica must stop: the snapshot is damaged or from a newer version.
     pub fn decode(bytes: &[u8]) -> Result<Self, BadFleet> {
         match bytes.split_first() {
             Some((&FORMAT, rest)) => {
@@ -384,18 +353,17 @@ impl Fleet {
                 if fleet.level > LEVEL { Err(BadFleet::Level(fleet.level)) } else { Ok(fleet) }
             }
             Some((&other, _)) => Err(BadFleet::Format(other)),
-            None => Err(BadFleet::Decode("it is empty".into())),
+            None => Err(BadFleet::Decode("no data".into())),
         }
     }
 
-    /// The name and state of the cluster with a number.
     #[must_use]
     pub fn by_number(&self, number: u32) -> Option<(&str, &Cluster)> {
         let name = self.names.get(&number)?;
         Some((name, self.clusters.get(name)?))
     }
 
-    /// The fence of a cluster's present assignments.
+    /// The fence of a cluster's current assignments.
     #[must_use]
     pub fn fence(&self, cluster: &Cluster) -> Fence {
         Fence {
@@ -406,8 +374,8 @@ impl Fleet {
         }
     }
 
-    /// What a cluster must hold, by bundle; `variables` gives the table behind a digest. `None`
-    /// while a table is missing: nothing may be told to the cluster then.
+    /// A cluster's assignments, by bundle. `None` if `variables` cannot supply a table; nothing may be sent to the
+    /// cluster then.
     #[must_use]
     pub fn entries(
         &self,
@@ -434,23 +402,21 @@ impl Fleet {
         Some(out)
     }
 
-    /// What is assigned to a cluster of a bundle.
     #[must_use]
     pub fn assigned(&self, bundle: &Bundle, number: u32) -> Option<Pair> {
         self.pairs.pair(*bundle.assigned.get(&number)?)
     }
 
-    /// What a cluster should run of a bundle.
     #[must_use]
     pub fn goal(&self, bundle: &Bundle, number: u32) -> Option<Pair> {
         self.pairs.pair(*bundle.goal.get(&number)?)
     }
 
-    /// Digests of all variants that must be kept: what is assigned or wanted, the last releases,
-    /// what a publish under way names, renderings.
+    /// The variants that garbage collection must keep: those of assignments, goals, recent releases, staged parts and
+    /// the render cache.
     #[must_use]
     pub fn variants(&self) -> BTreeSet<Digest> {
-        // Those that were lost may be nowhere but in clusters.
+        // Lost variants may exist only in clusters.
         let pairs = self.pairs.iter().filter(|pair| !self.lost.contains_key(*pair));
         let mut out: BTreeSet<Digest> = pairs.map(|pair| pair.variant).collect();
         out.extend(self.renderings.values().copied());
@@ -461,15 +427,15 @@ impl Fleet {
         out
     }
 
-    /// Digests of all bodies that must be kept, without those of the objects that variants list.
+    /// The bodies that garbage collection must keep, excluding the objects listed in variants.
     #[must_use]
     pub fn referenced(&self) -> BTreeSet<Digest> {
         let mut out = self.variants();
         for head in self.sources.values().filter_map(|source| source.head.as_ref()) {
             out.extend([head.catalog, head.defects]);
         }
-        let is_untold = |pair: &&Pair| self.lost.get(*pair) == Some(&None);
-        out.extend(self.pairs.iter().filter(|pair| !is_untold(pair)).map(|pair| pair.variables));
+        let is_unreported = |pair: &&Pair| self.lost.get(*pair) == Some(&None);
+        out.extend(self.pairs.iter().filter(|pair| !is_unreported(pair)).map(|pair| pair.variables));
         out.extend(self.lost.values().flatten());
         let staged = self.staged.iter().flat_map(|staged| &staged.parts);
         out.extend(staged.flat_map(|part| &part.pairs).map(|pair| pair.variables));

@@ -1,4 +1,4 @@
-//! Moves: clusters get what the planner made for them.
+//! Applies the planner's moves: rollout steps, new assignments, permits and guard holds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,9 +26,9 @@ impl Fleet {
                     rollout.failed_as.extend(failed.0.iter().map(|cluster| (cluster, known.seen(cluster))));
                 }
             }
-            for (cluster, words) in &moves.words {
+            for (cluster, message) in &moves.words {
                 if rollout.failed_words.len() < FAILED_NAMED_MAX || rollout.failed_words.contains_key(cluster) {
-                    rollout.failed_words.insert(*cluster, words.clone());
+                    rollout.failed_words.insert(*cluster, message.clone());
                 }
             }
             rollout.give(&moves.clusters.0, now);
@@ -39,9 +39,9 @@ impl Fleet {
         for number in &moves.clusters.0 {
             let (_, cluster) =
                 self.by_number(number).ok_or_else(|| Refused::unknown("cluster", &number.to_string()))?;
-            let stays = moves.stays.contains(number);
+            let keeps_objects = moves.stays.contains(number);
             let goal = bundle.goal.get(&number).copied();
-            bundle.assign(number, goal, permits.get(&number).copied(), stays, cluster.generation + 1, at);
+            bundle.assign(number, goal, permits.get(&number).copied(), keeps_objects, cluster.generation + 1, at);
             if moves.hands.contains(number) {
                 bundle.handing.0.insert(number);
             }
@@ -77,36 +77,39 @@ impl Fleet {
         Ok(())
     }
 
-    /// Bundles remember with which content they take objects over: the giver may be gone when one of them is rolled back. This comes
-    /// before the moves of the entry, which were planned for the goals of now.
+    /// Records the variant with which each bundle takes objects over, because the previous owner may be gone by the
+    /// time of a rollback. Runs before the entry's moves, while the goals are still those that the moves were planned
+    /// for.
     pub(super) fn note_takers(&mut self, commands: &[Command]) {
         for (name, clusters) in moves_of(commands).flat_map(|moves| &moves.takers) {
-            let Some(taker) = self.bundles.get_mut(name).map(Arc::make_mut) else { continue };
+            let Some(new_owner) = self.bundles.get_mut(name).map(Arc::make_mut) else { continue };
             for cluster in &clusters.0 {
-                if let Some(pair) = taker.goal.get(&cluster).and_then(|pair| self.pairs.pair(*pair)) {
-                    taker.note_took(pair.variant, cluster);
+                if let Some(pair) = new_owner.goal.get(&cluster).and_then(|pair| self.pairs.pair(*pair)) {
+                    new_owner.note_took(pair.variant, cluster);
                 }
             }
         }
     }
 
-    /// What a bundle lets go of may have been handed to it by an earlier entry, and not have reached it yet. What the
-    /// moves of this entry themselves hand over was weighed with them, so they come after.
+    /// Extends the permits of bundles with an unfinished transfer. An object that a bundle drops now may have been
+    /// transferred to it by an earlier entry that has not reached the cluster yet. Runs before the entry's moves,
+    /// because their own transfers were already accounted for in planning.
     pub(super) fn let_go_along(&mut self, commands: &[Command]) {
         for moves in moves_of(commands) {
-            let gone = moves.permits.iter().filter(|(_, permit, _)| permit.deletions > 0 || permit.orphan);
-            let mut gone: BTreeMap<u32, Permit> = gone.map(|(cluster, permit, _)| (*cluster, permit.clone())).collect();
-            // What asked to stay here does so there, too.
-            moves.leaves.0.iter().for_each(|cluster| gone.entry(cluster).or_default().orphan = true);
+            let dropped = moves.permits.iter().filter(|(_, permit, _)| permit.deletions > 0 || permit.orphan);
+            let mut dropped: BTreeMap<u32, Permit> =
+                dropped.map(|(cluster, permit, _)| (*cluster, permit.clone())).collect();
+            // An object that the new owner would orphan must be orphaned by the previous owner too.
+            moves.leaves.0.iter().for_each(|cluster| dropped.entry(cluster).or_default().orphan = true);
             let others = self.bundles.iter().filter(|(name, one)| **name != moves.bundle && !one.handing.is_empty());
             let mut changed = Vec::new();
             for (name, other) in others {
-                let mut along = gone.iter().filter(|(cluster, _)| other.handing.contains(**cluster)).peekable();
-                if along.peek().is_none() {
+                let mut affected = dropped.iter().filter(|(cluster, _)| other.handing.contains(**cluster)).peekable();
+                if affected.peek().is_none() {
                     continue;
                 }
                 let mut next = (**other).clone();
-                along.for_each(|(cluster, permit)| next.let_go_along(*cluster, permit));
+                affected.for_each(|(cluster, permit)| next.let_go_along(*cluster, permit));
                 changed.push((name.clone(), Arc::new(next)));
             }
             self.bundles.extend(changed);

@@ -1,4 +1,4 @@
-//! What tokens, clusters that join, and operators change.
+//! Join tokens, cluster enrollment, and the dispatch and audit of operator requests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::state::rollout::Said;
 impl Fleet {
     pub(super) fn add_token(&mut self, token: &Token) -> Result<(), Refused> {
         let now = self.at_unix_millis;
-        // A token that ran out is shown with the clusters that joined with it while there is room.
+        // Keep an expired token that was used, so that its clusters can be listed, unless the table is full.
         let is_full = self.tokens.len() >= limits::JOIN_TOKENS_MAX;
         let kept = self
             .tokens
@@ -23,25 +23,25 @@ impl Fleet {
         self.tokens = kept.map(|(id, one)| (id.clone(), one.clone())).collect();
         if self.tokens.len() >= limits::JOIN_TOKENS_MAX {
             return Err(Refused::Because(format!(
-                "a hub keeps at most {} join tokens; wait until some run out",
+                "a hub keeps at most {} join tokens; wait until some expire",
                 limits::JOIN_TOKENS_MAX
             )));
         }
         if token.names.is_empty() {
             return Err(Refused::Because(
-                "a join token needs the names that it admits; give --cluster or --names".into(),
+                "a join token needs the cluster names that may use it; pass --cluster or --names".into(),
             ));
         }
         for glob in &token.names {
             Glob::new(glob).map_err(|error| Refused::Because(format!("--names {glob:?}: {error}")))?;
-            // A plain name that no cluster can have is a slip.
+            // A literal that is not a valid cluster name is a typo.
             if !glob.contains(['*', '?', '[', '{', '\\']) {
                 name::check_cluster(glob).map_err(|error| Refused::Because(error.to_string()))?;
             }
         }
         if token.labels.len() > limits::CLUSTER_LABELS_MAX {
             let max = limits::CLUSTER_LABELS_MAX;
-            return Err(Refused::Because(format!("a join token carries at most {max} labels")));
+            return Err(Refused::Because(format!("a join token can have at most {max} labels")));
         }
         for (key, value) in &token.labels {
             check_label(key, value).map_err(|error| Refused::Because(format!("--label: {error}")))?;
@@ -51,7 +51,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// A cluster joins. Idempotent per token and key: a repetition changes nothing.
+    /// Enrolls a cluster. Idempotent for the same token and key.
     pub(super) fn enrol(&mut self, cluster: &str, token_id: &str, key: Digest) -> Result<(), Refused> {
         let now = self.at_unix_millis;
         let state = self.tokens.get(token_id).cloned().ok_or_else(|| Refused::unknown("join token", token_id))?;
@@ -61,7 +61,7 @@ impl Fleet {
         }
         if state.token.expires_unix_millis <= now {
             return Err(Refused::Because(format!(
-                "join token {token_id} has run out; make a new one with `drover cluster join-token`"
+                "join token {token_id} has expired; create a new one with `drover cluster join-token`"
             )));
         }
         let admitted = state
@@ -71,31 +71,31 @@ impl Fleet {
             .any(|glob| Glob::new(glob).is_ok_and(|glob| glob.compile_matcher().is_match(cluster)));
         if !admitted {
             return Err(Refused::Because(format!(
-                "join token {token_id} does not admit the name {cluster:?}, only {}",
+                "join token {token_id} is not valid for cluster {cluster:?}, only for {}",
                 state.token.names.join(", ")
             )));
         }
         if state.used.len() >= state.token.uses as usize && !state.used.contains(cluster) {
             return Err(Refused::Because(format!(
-                "join token {token_id} was used {} times, as often as it may be; make a new one with \
-                 `drover cluster join-token`",
+                "join token {token_id} has reached its limit of {} uses; create a new one with `drover \
+                     cluster join-token`",
                 state.used.len()
             )));
         }
         if state.made_at <= known.revoked_at {
             return Err(Refused::Because(format!(
-                "the certificates of {cluster} were revoked, and every join token made before with them; make a new one \
-                 with `drover cluster join-token --cluster {cluster}`"
+                "the certificates of cluster {cluster} were revoked, which also invalidates older join \
+                     tokens for it; create a new one with `drover cluster join-token --cluster {cluster}`"
             )));
         }
         if known.key.is_some_and(|held| held != key) {
             return Err(Refused::Because(format!(
-                "another key holds the name {cluster:?}; if the cluster was reinstalled, run \
-                 `drover cluster replace {cluster}`, then join again"
+                "cluster {cluster:?} is already enrolled with another key; if it was reinstalled, run \
+                     `drover cluster replace {cluster}`, then join again"
             )));
         }
         known.key = Some(key);
-        // What it may hold of before it was enrolled nobody knows.
+        // The cluster may still have assignments from before this enrollment.
         known.counted_in = 0;
         known.token = Some(token_id.into());
         known.token_labels = state.token.labels.clone();
@@ -107,13 +107,13 @@ impl Fleet {
         Ok(())
     }
 
-    /// Carries out an operator's act once, whatever the number of its repetitions.
-    pub(super) fn operate(&mut self, act: &Act, moved: &mut BTreeSet<u32>) -> Result<Answer, Refused> {
-        if let Some(done) = self.requests.get(&act.request) {
-            return Ok(Answer::Operator { request: act.request.clone(), message: done.answer.clone() });
+    /// Executes an operator request at most once. A repetition returns the stored result.
+    pub(super) fn operate(&mut self, operator_request: &Act, moved: &mut BTreeSet<u32>) -> Result<Answer, Refused> {
+        if let Some(done) = self.requests.get(&operator_request.request) {
+            return Ok(Answer::Operator { request: operator_request.request.clone(), message: done.answer.clone() });
         }
-        let what = stored_text::audit_line(self, &act.deed);
-        let message = self.deed(act, moved)?;
+        let audit_line = stored_text::audit_line(self, &operator_request.deed);
+        let message = self.deed(operator_request, moved)?;
         let now = self.at_unix_millis;
         let oldest = now.saturating_sub(limits::REQUEST_KEPT_SECS * 1000);
         if self.requests.len() >= limits::REQUESTS_KEPT {
@@ -121,25 +121,24 @@ impl Fleet {
             self.requests = kept.map(|(id, one)| (id.clone(), one.clone())).collect();
         }
         if self.requests.len() >= limits::REQUESTS_KEPT {
-            return Err(Refused::Because("too many requests in one day; try again later".into()));
+            return Err(Refused::Because("too many operator requests in one day; try again later".into()));
         }
         let request = Request { at_unix_millis: now, answer: message.clone() };
-        self.requests.insert(act.request.clone(), request);
-        self.note(&act.who, what, &act.why);
-        Ok(Answer::Operator { request: act.request.clone(), message })
+        self.requests.insert(operator_request.request.clone(), request);
+        self.note(&operator_request.who, audit_line, &operator_request.why);
+        Ok(Answer::Operator { request: operator_request.request.clone(), message })
     }
 
-    /// Writes a line of the audit trail.
-    pub(super) fn note(&mut self, who: &str, what: String, why: &str) {
+    pub(super) fn note(&mut self, actor: &str, audit_line: String, reason: &str) {
         let at_unix_millis = self.at_unix_millis;
-        self.audit.push_back(Audit { at_unix_millis, who: who.to_owned(), what, why: why.to_owned() });
+        self.audit.push_back(Audit { at_unix_millis, who: actor.to_owned(), what: audit_line, why: reason.to_owned() });
         while self.audit.len() > limits::AUDIT_KEPT {
             self.audit.pop_front();
         }
     }
 
-    fn deed(&mut self, act: &Act, moved: &mut BTreeSet<u32>) -> Result<String, Refused> {
-        match &act.deed {
+    fn deed(&mut self, operator_request: &Act, moved: &mut BTreeSet<u32>) -> Result<String, Refused> {
+        match &operator_request.deed {
             Deed::CreateToken(token) => {
                 self.add_token(token)?;
                 Ok(stored_text::join_token_created(&token.id))
@@ -147,13 +146,16 @@ impl Fleet {
             Deed::CreateReplicaToken { id, secret, expires_unix_millis } => {
                 self.add_replica_token(id, *secret, *expires_unix_millis)
             }
-            // Who is a replica stands in the log beside Fleet; here it is written down.
+            // Membership is stored in the Raft log, outside `Fleet`. This only adds the audit line.
             Deed::RemoveReplica(id) => Ok(stored_text::replica_removed(*id)),
             Deed::RemoveCluster(name) => self.remove_cluster(name),
             Deed::Leave { cluster, deletes_objects } => self.leave(cluster, *deletes_objects, moved),
-            Deed::Suspend { cluster, bundle, span_millis } => {
-                self.suspend(cluster, bundle.as_deref(), *span_millis, (&act.who, &act.why))
-            }
+            Deed::Suspend { cluster, bundle, span_millis: duration_millis } => self.suspend(
+                cluster,
+                bundle.as_deref(),
+                *duration_millis,
+                (&operator_request.who, &operator_request.why),
+            ),
             Deed::Resume { cluster, bundle } => self.resume(cluster, bundle.as_deref()),
             Deed::Backup => Ok(stored_text::BACKUP_STARTED.into()),
             Deed::ResumeHub => self.go_on(),
@@ -172,17 +174,17 @@ impl Fleet {
                         Ok(stored_text::rewind_approved(source, commit))
                     }
                     Some(rewind) => Err(Refused::Because(format!(
-                        "{source} waits to go back to {}, not to {commit}; approve what you have \
-                         looked at",
+                        "the rewind of source {source} that awaits approval is to commit {}, not {commit}; \
+                             review that commit and approve it instead",
                         rewind.commit
                     ))),
-                    None => Err(Refused::Because(format!("{source} holds no rewind"))),
+                    None => Err(Refused::Because(format!("source {source} has no rewind that awaits approval"))),
                 }
             }
-            Deed::Rollout { bundle, goal, order } => {
-                let said = Said { who: act.who.clone(), why: act.why.clone() };
-                let done = self.order(bundle, *goal, order, said)?;
-                // It may be at its goal by that: then the guard of the goal is in force.
+            Deed::Rollout { bundle, goal, order: action } => {
+                let attribution = Said { who: operator_request.who.clone(), why: operator_request.why.clone() };
+                let done = self.order(bundle, *goal, action, attribution)?;
+                // The action may have brought the bundle to its goal, which activates the goal's guard.
                 self.tidy_bundle(bundle);
                 Ok(done)
             }
@@ -195,7 +197,8 @@ impl Fleet {
         let held = held(self, known);
         if held.is_empty() || held_digest(&held) != shown {
             return Err(Refused::Because(format!(
-                "what the guard holds of {bundle} has changed since it was shown; look again with `drover explain`"
+                "the deletions held for bundle {bundle} have changed since they were shown; review them \
+                     again with `drover explain`"
             )));
         }
         let mut next = (**known).clone();
@@ -206,12 +209,13 @@ impl Fleet {
         Ok(stored_text::deletions_approved(bundle, held.len()))
     }
 
-    /// Another cluster takes the name: a new incarnation, a new key, everything is sent anew.
+    /// Frees the name for another cluster: a new incarnation enrolls with a new key and receives all assignments again.
     fn replace_cluster(&mut self, name: &str, moved: &mut BTreeSet<u32>) -> Result<String, Refused> {
         let cluster = self.clusters.get_mut(name).ok_or_else(|| Refused::unknown("cluster", name))?;
         if cluster.leaving.is_some() {
             return Err(Refused::Because(format!(
-                "{name} leaves the fleet; `drover cluster remove {name} --now` forgets it, and another spoke may join"
+                "cluster {name} is being removed; run `drover cluster remove {name} --now`, then join the \
+                     new spoke"
             )));
         }
         cluster.incarnation += 1;
@@ -219,7 +223,7 @@ impl Fleet {
         cluster.token = None;
         cluster.uid = None;
         cluster.apply_rules = None;
-        // Session tokens name their incarnation, so the counter may begin anew.
+        // Session tokens include the incarnation, so the counter can restart.
         cluster.session = 0;
         cluster.presented = 0;
         cluster.quarantine = None;
@@ -230,11 +234,11 @@ impl Fleet {
         for (bundle, known) in self.bundles.clone() {
             let mut next = (*known).clone();
             next.forget_seen(number);
-            // What was approved was shown for the cluster before.
+            // The approval was for the previous cluster.
             next.approved.remove(&number);
             next.installed.0.remove(number);
-            // What may be removed stays so: where the same cluster goes on under the name, it is
-            // still to do, and in another one there is nothing to remove.
+            // Permits stay. If the same cluster re-enrolls, its deletions are still pending; a different cluster has
+            // nothing to delete.
             if next.assigned.contains_key(&number) {
                 next.unseen.insert(number, generation);
                 next.hear(number, self.clock_millis);

@@ -1,8 +1,11 @@
-//! A hub that comes back from a state older than the fleet: from a backup, or with what one replica had.
+//! Recovery of a hub from an older state: a backup, or the data of a single replica.
 //!
-//! It may have told clusters more than it knows now. So it goes on under a new epoch, asks each cluster what it holds
-//! and takes that for what it assigned, and moves nothing until an operator says so. Then each bundle waits until its
-//! source has said once more what it should be: an old goal would bring back what was left behind.
+//! Clusters may have newer assignments than the recovered state knows about. The hub therefore starts a new epoch, asks
+//! each spoke for its assignments and adopts them.
+//!
+//! **Invariant:** nothing moves until an operator resumes the hub. After that, a cluster moves only once it has
+//! resynchronized, and a bundle only once its source has been published again, because a stale goal would redeploy old
+//! content.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,23 +19,22 @@ use crate::state::command::{Counted, Pair, Recounted};
 /// The epoch of a hub that was never recovered.
 const FIRST_EPOCH: u64 = 1;
 
-/// Why nothing moves.
+/// A recovery that no operator has resumed yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Recovery {
-    /// When the hub came back.
     pub at_unix_millis: u64,
-    /// The time of the state that it came back with.
+    /// The time of the recovered state.
     pub state_unix_millis: u64,
 }
 
 impl Fleet {
-    /// This state as that of a hub that comes back with it.
+    /// Turns this state into that of a recovered hub.
     #[must_use]
     pub fn recovered(mut self, now_unix_millis: u64) -> Self {
-        // Whoever does it again has not seen more of the fleet meanwhile.
+        // A second recovery before a resume has no newer knowledge of the fleet.
         let state_unix_millis = self.recovery.as_ref().map_or(self.at_unix_millis, |before| before.state_unix_millis);
-        // Whoever recovers twice from one state must not have one epoch twice.
+        // Use the time, so that two recoveries from the same state get different epochs.
         self.epoch = (self.epoch + 1).max(now_unix_millis / 1_000);
         self.at_unix_millis = self.at_unix_millis.max(now_unix_millis);
         self.revision += 1;
@@ -45,7 +47,7 @@ impl Fleet {
         self
     }
 
-    /// This state where these variants and tables of variables are lost. What was rendered to them is rendered anew.
+    /// Marks these variants and variable tables as lost. Lost variants are rendered again.
     #[must_use]
     pub fn without(mut self, gone: &BTreeSet<Digest>) -> Self {
         if gone.is_empty() {
@@ -64,57 +66,54 @@ impl Fleet {
         self
     }
 
-    /// The source that a bundle is from, while the hub follows it.
     fn source_of(&self, bundle: &str) -> Option<&Source> {
         self.sources.get(bundle.split('/').next().unwrap_or_default())
     }
 
-    /// Whether the hub came back from an older state at any time.
     #[must_use]
     pub fn was_recovered(&self) -> bool {
         self.epoch != FIRST_EPOCH
     }
 
-    /// Whether a source has said what it wants: the hub was never recovered, or it did so since.
+    /// Whether a source has been published since the last recovery, if there was one.
     #[must_use]
     pub fn is_read(&self, source: &Source) -> bool {
         !self.was_recovered() || source.published_in == self.epoch
     }
 
-    /// Whether the hub knows what a cluster holds: it was never recovered, or the cluster has said so since.
+    /// Whether the hub knows a cluster's assignments: it has resynchronized since the last recovery, if there was one.
     #[must_use]
     pub fn is_counted(&self, cluster: &Cluster) -> bool {
         !self.was_recovered() || cluster.counted_in == self.epoch
     }
 
-    /// Whether a cluster said that what it is assigned of a bundle is Applied and Healthy. What it said before a recovery
-    /// may be long over.
+    /// Whether a cluster reported its assignment as Applied and Healthy. Reports from before a recovery do not count.
     #[must_use]
     pub fn is_well(&self, bundle: &Bundle, cluster: &Cluster) -> bool {
         self.is_counted(cluster) && bundle.is_settled(cluster.number)
     }
 
-    /// The clusters that have joined and have not said yet what they hold.
+    /// Enrolled clusters that have not resynchronized yet.
     pub fn uncounted(&self) -> impl Iterator<Item = &str> {
         let clusters = self.clusters.iter().filter(|(_, one)| one.key.is_some() && !self.is_counted(one));
         clusters.map(|(name, _)| &**name)
     }
 
-    /// What a cluster holds, where it differs from what the hub knows.
-    pub(super) fn recount(&mut self, told: &Recounted, moved: &mut BTreeSet<u32>) -> Result<(), Refused> {
-        let name = &told.cluster;
+    /// Adopts the assignments that a spoke reported.
+    pub(super) fn recount(&mut self, reported: &Recounted, moved: &mut BTreeSet<u32>) -> Result<(), Refused> {
+        let name = &reported.cluster;
         let known = self.clusters.get(name).ok_or_else(|| Refused::unknown("cluster", name))?.clone();
-        if known.session != told.session {
-            return Err(Refused::Because(format!("a later session of {name} says what it holds")));
+        if known.session != reported.session {
+            return Err(Refused::Because(format!("cluster {name} is resynchronizing in a newer session")));
         }
-        let (number, held) = (known.number, known.generation.max(told.generation));
-        let stays = known.leaving.as_ref().is_some_and(|leaving| !leaving.deletes_objects);
-        for one in &told.held {
-            // Git may want it, and nobody has looked yet.
-            let is_unread = self.source_of(&one.bundle).is_some_and(|source| !self.is_read(source));
+        let (number, held) = (known.number, known.generation.max(reported.generation));
+        let orphans_objects = known.leaving.as_ref().is_some_and(|leaving| !leaving.deletes_objects);
+        for one in &reported.held {
+            // Git may declare the bundle, but its source has not been published since the recovery.
+            let is_unpublished = self.source_of(&one.bundle).is_some_and(|source| !self.is_read(source));
             let is_new = !self.bundles.contains_key(&one.bundle);
             let mut bundle = self.bundle_or_new(&one.bundle);
-            bundle.stale |= is_new && is_unread;
+            bundle.stale |= is_new && is_unpublished;
             let run = one.run.map(|pair| self.pairs.intern(pair));
             if let (Some(pair), Some(_)) = (one.run, one.objects) {
                 self.lost.insert(pair, one.objects);
@@ -123,44 +122,43 @@ impl Fleet {
             }
             bundle.count(number, run, one);
             bundle.keep_instead(number);
-            // It may have been the last one that was not known to be where it should.
+            // This may have been the last cluster that was not known to be at the goal.
             bundle.adopt_guard();
-            // What was going over to another bundle when the hub was lost is known to nobody.
+            // Transfers that were in progress before the recovery are unknown, so assume there was one.
             if self.level >= 2 {
                 bundle.handing.0.insert(number);
             }
             if let Some(pair) = one.run.filter(|_| self.level >= super::ROLLOUT_LEVEL) {
                 bundle.note_took(pair.variant, number);
             }
-            if stays {
+            if orphans_objects {
                 bundle.release(number, held + 1);
             }
             self.bundles.insert(one.bundle.clone(), Arc::new(bundle));
         }
-        for name in &told.gone {
+        for name in &reported.gone {
             let mut bundle = self.bundle_or_new(name);
             bundle.gone(number);
             bundle.keep_instead(number);
             if bundle.next.is_some() {
-                // It may have been the last one that was to go back.
+                // This may have been the last cluster that the rollback waited for.
                 self.follow_up(&mut bundle);
             }
             self.bundles.insert(name.clone(), Arc::new(bundle));
             self.tidy_bundle(name);
         }
-        if let Some(known) = self.clusters.get_mut(name).filter(|_| told.is_last) {
+        if let Some(known) = self.clusters.get_mut(name).filter(|_| reported.is_last) {
             (known.counted_in, known.generation) = (self.epoch, held);
             moved.insert(number);
         }
         Ok(())
     }
 
-    /// The hub decides again.
     pub(super) fn go_on(&mut self) -> Result<String, Refused> {
         if self.recovery.take().is_none() {
-            return Err(Refused::Because("nothing is held: the hub goes on as it is".into()));
+            return Err(Refused::Because("the hub is not paused for recovery, so there is nothing to resume".into()));
         }
-        let anew = |bundle: &Arc<Bundle>| {
+        let restart_timers = |bundle: &Arc<Bundle>| {
             let mut bundle = Arc::clone(bundle);
             if bundle.rollout.is_some() {
                 let rollout = Arc::make_mut(&mut bundle).rollout.as_mut();
@@ -168,11 +166,11 @@ impl Fleet {
             }
             bundle
         };
-        self.bundles = self.bundles.iter().map(|(name, bundle)| (name.clone(), anew(bundle))).collect();
+        self.bundles = self.bundles.iter().map(|(name, bundle)| (name.clone(), restart_timers(bundle))).collect();
         Ok(stored_text::hub_resumed(self.uncounted().count()))
     }
 
-    /// Forgets lost content that nothing is assigned of any more, and nothing wants.
+    /// Drops lost pairs that no assignment or goal refers to.
     pub(super) fn forget_lost(&mut self) {
         if self.lost.is_empty() {
             return;
@@ -183,8 +181,8 @@ impl Fleet {
         self.lost = self.lost.iter().filter(|(pair, _)| used.contains(pair)).map(|(a, b)| (*a, *b)).collect();
     }
 
-    /// What a spoke is told of suspensions; `None` while nothing moves after a recovery: the hub may have forgotten some,
-    /// and what they keep must stay.
+    /// The suspensions to send to a spoke. `None` until a recovered hub is resumed: it may have forgotten some, and the
+    /// spoke must keep honouring them.
     #[must_use]
     pub fn suspensions_told(&self, cluster: &str) -> Option<Suspensions> {
         self.recovery.is_none().then(|| self.suspensions_of(cluster))
@@ -192,18 +190,19 @@ impl Fleet {
 }
 
 impl Bundle {
-    /// A cluster has something else of the bundle than the hub thought, or nothing: another one may have taken its place. What
-    /// had failed there and was to stay, since there was nothing to go back to, is not given to it: it keeps what it has.
+    /// During an automatic rollback, a cluster with nothing to return to has the failed pair as its goal. If it turns
+    /// out to run something else or nothing, for example after a replacement, it keeps that and does not get the failed
+    /// pair.
     fn keep_instead(&mut self, cluster: u32) {
-        let is_back = self.rollout.as_ref().is_some_and(|rollout| rollout.is_back) && self.pinned.is_none();
-        if is_back && self.goal.get(&cluster).is_some_and(|pair| self.rejected_in.contains(&(cluster, *pair))) {
+        let is_rollback = self.rollout.as_ref().is_some_and(|rollout| rollout.is_back) && self.pinned.is_none();
+        if is_rollback && self.goal.get(&cluster).is_some_and(|pair| self.rejected_in.contains(&(cluster, *pair))) {
             self.goal.remove(&cluster);
             self.goal.extend(self.assigned.get(&cluster).map(|pair| (cluster, *pair)));
         }
     }
 
-    /// What a cluster said that it has of the bundle. Its reports are about that, whenever they were made.
-    fn count(&mut self, cluster: u32, run: Option<u32>, told: &Counted) {
+    /// Adopts a cluster's own assignment. All its reports refer to that assignment, whatever their generation.
+    fn count(&mut self, cluster: u32, run: Option<u32>, reported: &Counted) {
         self.gone(cluster);
         match run {
             Some(pair) => {
@@ -213,14 +212,14 @@ impl Bundle {
                 self.removing.0.insert(cluster);
             }
         }
-        if told.permit != proto_model::Permit::default() {
-            self.permits.insert(cluster, told.permit.clone());
+        if reported.permit != proto_model::Permit::default() {
+            self.permits.insert(cluster, reported.permit.clone());
         }
         self.found.0.insert(cluster);
     }
 
-    /// Whether a cluster said after a recovery that it has the bundle, and no source wants it there: it goes when an
-    /// operator says so.
+    /// Whether a cluster reported the bundle after a recovery although it has no goal there. Removing it needs
+    /// approval.
     #[must_use]
     pub fn is_found(&self, cluster: u32) -> bool {
         self.found.contains(cluster) && !self.goal.contains_key(&cluster)

@@ -1,10 +1,13 @@
-//! One bundle's clusters on their way to its goal, wave by wave.
+//! The replicated progress of a bundle's rollout through its waves.
 //!
-//! [`Rollout`] is what must survive the loss of a leader. [`look`] works out from it, and from what is seen of the fleet,
-//! which steps come next and which clusters may be given the goal now; [`Rollout::take`] carries a step out, the same way on
-//! every replica. Time is fleet time: it stands still while nobody leads.
+//! [`Rollout`] holds what must survive a leader change. The planner (`planner::rollout`) chooses the next [`Step`]s,
+//! and [`Rollout::apply_step`] applies them identically on every replica.
 //!
-//! **Invariant:** a cluster counts by what it said of *this* goal after it was given it, and silence says nothing good.
+//! **Invariant:** a cluster counts as healthy only by a report on *this* goal, sent after the goal was assigned. A
+//! missing report never counts as healthy.
+//!
+//! **Invariant:** soaks and deadlines use fleet time (milliseconds), which the leader writes into its entries and which
+//! stops while there is no leader. Wall-clock time only opens maintenance windows.
 
 use std::collections::BTreeMap;
 
@@ -18,73 +21,70 @@ pub use crate::state::stored_text::wave_title as title;
 use crate::source::catalog::spec::{Approval, RolloutPolicySpec};
 use crate::state::command::{Bits, Seen};
 
-/// The rollout of one goal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rollout {
-    /// Rises by one with each rollout of the bundle.
+    /// Increases with each rollout of the bundle.
     pub number: u64,
-    /// Names the goal that it brings; approvals are about that.
+    /// Digest of the goal. Approvals refer to it.
     pub goal: Digest,
-    /// The release that this is.
     pub release: Digest,
-    /// The commit that asked for it; empty: that is not kept.
+    /// The commit that requested it; empty if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub commit: String,
-    /// How it goes. An edited policy counts from the next rollout on.
+    /// A copy of the policy. Edits take effect with the next rollout.
     pub policy: RolloutPolicySpec,
-    /// Where it is; `None` before its first wave.
+    /// `None` before the first wave and after the last.
     pub at: Option<Place>,
-    /// The clusters of that place.
+    /// The clusters of the current group.
     pub members: Bits,
-    /// The clusters of the places before it.
+    /// The clusters of earlier groups.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub passed: Bits,
-    /// Since when all that moved there are well: the last time that one of them became so. Milliseconds.
+    /// The fleet time at which a cluster of the current group last became healthy.
     pub well_since: u64,
-    /// Since when each of them is. Milliseconds.
+    /// The fleet time since which each updated cluster of the current group has been healthy.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub well: OrdMap<u32, u64>,
-    /// Whether it takes clusters back to what they had: those that went last come first, and nothing holds them up.
+    /// A rollback goes through the waves in reverse and ignores soaks, windows, budgets and approvals.
     pub is_back: bool,
-    /// What the clusters that it moved had before, as numbers of the interner.
+    /// The interned pair that each updated cluster had before.
     pub before: OrdMap<u32, Option<u32>>,
-    /// Clusters that it gave the goal.
+    /// Clusters that have been assigned the goal.
     pub moved: Bits,
-    /// Those of them that are not Healthy on it, and since when. Milliseconds.
+    /// Updated clusters that are not healthy, with the fleet time at which their deadline started.
     pub late: OrdMap<u32, u64>,
-    /// Those of them that wait for another bundle in their cluster: their time does not run.
+    /// Unhealthy clusters that wait for a dependency. Their deadline does not run.
     pub waiting: Bits,
-    /// Those that did not get well in time, or cannot. They count until it ends, or somebody has them tried again.
+    /// Clusters that missed the deadline or cannot apply the goal. They stay failed until an operator retries them.
     pub failed: Bits,
-    /// Of these, those that somebody has seen and went on: they spend no budget.
+    /// Failures that an operator accepted by resuming. They no longer count against the failure budget.
     pub forgiven: Bits,
-    /// Those that failed and are waited for anew, whatever they said before.
+    /// Retried clusters. They get a full deadline, whatever they reported before.
     #[serde(default, skip_serializing_if = "Bits::is_empty")]
     pub retried: Bits,
-    /// Clusters that were silent when their turn came.
+    /// Clusters that were offline or suspended when their wave ran. They catch up later.
     pub aside: Bits,
-    /// Clusters that an operator took out of it.
+    /// Clusters that an operator excluded from this rollout.
     pub skipped: Bits,
-    /// Waves that somebody agreed to.
+    /// Approvals, by wave index.
     pub approved: BTreeMap<u32, Said>,
-    /// Whether it goes on by itself.
     pub state: State,
-    /// Why soak, windows and budgets do not count.
+    /// Set if an operator lifted soaks, windows and failure budgets.
     pub expedited: Option<Said>,
-    /// What each of those that failed had said last.
+    /// The status of each failed cluster at the time it failed.
     pub failed_as: OrdMap<u32, Seen>,
-    /// The same in the words of their spokes, of as many as history names.
+    /// Their status messages, for up to `FAILED_NAMED_MAX` clusters.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub failed_words: OrdMap<u32, String>,
-    /// When each place was entered, for people: milliseconds since 1970.
+    /// When each group started, in Unix milliseconds. For display only.
     pub entered: Vec<(Place, u64)>,
-    /// When each of them was left for the next one, likewise; 0: not known.
+    /// When each of those groups ended, in Unix milliseconds; 0 if unknown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left: Vec<u64>,
-    /// When all waves were done, likewise; 0: not yet.
+    /// 0 until all waves are done.
     pub ended_unix_millis: u64,
-    /// The wall time of the entry that changes it.
+    /// The wall-clock time of the entry being applied.
     pub at_unix_millis: u64,
 }
 
@@ -98,61 +98,53 @@ pub struct Place {
     pub group: String,
 }
 
-/// Whether a rollout goes on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum State {
-    /// It does.
     #[default]
     Running,
-    /// More clusters failed in a place than its budget allows.
+    /// This group exceeded its failure budget.
     Failed(Place),
-    /// Somebody stopped it for a while.
     Paused(Said),
-    /// Somebody ended it where it was.
     Aborted(Said),
-    /// Every wave is done. Clusters that were away, or joined, still follow.
+    /// All waves are done. Clusters that were offline or joined later still catch up.
     Done,
 }
 
-/// An operator's word.
+/// The operator behind an action, and their reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Said {
-    /// Who.
     pub who: String,
-    /// Why.
     pub why: String,
 }
 
-/// One change of a rollout.
+/// One state change of a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Step {
-    /// The next place begins, with these clusters.
+    /// The next group starts, with these clusters.
     Enter(Place, Bits),
-    /// Other clusters than before belong to the place under way.
+    /// The membership of the current group changed.
     Members(Bits),
-    /// Clusters that have the goal are not Healthy on it any more, or are not heard.
+    /// These updated clusters became unhealthy or went offline.
     Late(Bits),
-    /// Clusters that have the goal are Healthy on it again.
+    /// These updated clusters became healthy.
     Well(Bits),
-    /// In these clusters it waits for another bundle.
+    /// These clusters wait for a dependency.
     Waits(Bits),
-    /// In these it does no more: their time begins.
+    /// These clusters no longer wait for a dependency, so their deadline restarts.
     Goes(Bits),
-    /// These failed.
     Fail(Bits),
-    /// These are silent, and their turn has come.
+    /// These clusters are offline or suspended during their wave.
     Aside(Bits),
-    /// These are heard again.
+    /// These deferred clusters are available again.
     Heard(Bits),
-    /// Too many failed in a place.
+    /// This group exceeded its failure budget.
     Stop(Place),
     /// All waves are done.
     End,
 }
 
 impl Rollout {
-    /// A rollout that has not begun its first wave.
     #[must_use]
     pub fn new(number: u64, goal: Digest, release: Digest, policy: RolloutPolicySpec) -> Self {
         Self {
@@ -188,11 +180,11 @@ impl Rollout {
         }
     }
 
-    /// Clusters are given the goal at a time.
+    /// Records that clusters were assigned the goal, and starts their deadlines.
     pub fn give(&mut self, clusters: &RoaringBitmap, now_millis: u64) {
         let is_first = self.moved.0.is_disjoint(&self.members.0) && !self.members.0.is_disjoint(clusters);
         if let Some((_, began)) = self.entered.last_mut().filter(|_| is_first) {
-            // However long it waited for somebody's word, or for a window.
+            // A group starts with its first assignment, not while it waits for an approval or a window.
             *began = self.at_unix_millis;
         }
         self.moved.0 |= clusters;
@@ -200,12 +192,11 @@ impl Rollout {
         self.late.extend(clusters.iter().map(|cluster| (cluster, now_millis)));
     }
 
-    /// A cluster said how it is on what it was given.
-    pub fn hear(&mut self, cluster: u32, is_well: bool, now_millis: u64) {
+    pub fn hear(&mut self, cluster: u32, is_healthy: bool, now_millis: u64) {
         if !self.moved.contains(cluster) {
             return;
         }
-        if !is_well {
+        if !is_healthy {
             if !self.late.contains_key(&cluster) {
                 self.late.insert(cluster, now_millis);
                 self.well.remove(&cluster);
@@ -220,38 +211,36 @@ impl Rollout {
         }
     }
 
-    /// Who knows what happened to the clusters while nobody looked: whatever soaks does so anew, and whoever is late has as
-    /// long as at first.
+    /// Restarts all soaks and deadlines, after a period in which the clusters were not observed.
     pub fn count_anew(&mut self, now_millis: u64) {
         self.well_since = now_millis;
         self.well = self.well.keys().map(|cluster| (*cluster, now_millis)).collect();
         self.late = self.late.keys().map(|cluster| (*cluster, now_millis)).collect();
     }
 
-    /// Carries a step out.
     pub fn take(&mut self, step: &Step, now_millis: u64) {
         match step {
-            Step::Enter(place, members) => {
+            Step::Enter(wave_group, members) => {
                 if let Some(last) = self.entered.len().checked_sub(1) {
                     self.left.resize(last, 0);
                     self.left.push(self.at_unix_millis);
                 }
-                self.entered.push((place.clone(), self.at_unix_millis));
-                self.at = Some(place.clone());
+                self.entered.push((wave_group.clone(), self.at_unix_millis));
+                self.at = Some(wave_group.clone());
                 self.passed.0 |= &self.members.0;
                 self.members = members.clone();
                 self.well_since = now_millis;
                 self.well.clear();
             }
             Step::Members(members) => {
-                // Whoever comes from another place soaks here as long as all others.
-                let come = (&members.0 - &self.members.0) & &self.moved.0;
-                if !come.is_empty() {
+                // A cluster that changes groups soaks as long as the others in its new group.
+                let arrived = (&members.0 - &self.members.0) & &self.moved.0;
+                if !arrived.is_empty() {
                     self.well_since = now_millis;
                 }
-                let well = come.iter().filter(|cluster| !self.late.contains_key(cluster));
-                let well: Vec<(u32, u64)> = well.map(|cluster| (cluster, now_millis)).collect();
-                self.well.extend(well);
+                let healthy = arrived.iter().filter(|cluster| !self.late.contains_key(cluster));
+                let healthy: Vec<(u32, u64)> = healthy.map(|cluster| (cluster, now_millis)).collect();
+                self.well.extend(healthy);
                 self.members = members.clone();
             }
             Step::Late(clusters) => clusters.0.iter().for_each(|cluster| self.hear(cluster, false, now_millis)),
@@ -269,7 +258,7 @@ impl Rollout {
             }
             Step::Aside(clusters) => self.aside.0 |= &clusters.0,
             Step::Heard(clusters) => self.aside.0 -= &clusters.0,
-            Step::Stop(place) => self.state = State::Failed(place.clone()),
+            Step::Stop(wave_group) => self.state = State::Failed(wave_group.clone()),
             Step::End => {
                 self.state = State::Done;
                 self.ended_unix_millis = self.at_unix_millis;
@@ -280,28 +269,28 @@ impl Rollout {
         }
     }
 
-    /// Whether a place lies behind it: what it brings has proved itself there.
+    /// Whether the rollout has completed this group.
     #[must_use]
-    pub fn has_passed(&self, place: &Place) -> bool {
-        let is_behind = |at: &Place| if self.is_back { place > at } else { place < at };
+    pub fn has_passed(&self, wave_group: &Place) -> bool {
+        let is_behind = |at: &Place| if self.is_back { wave_group > at } else { wave_group < at };
         self.state == State::Done || self.at.as_ref().is_some_and(is_behind)
     }
 
-    /// Whether soak, windows and budgets do not count.
+    /// Whether soaks, windows and failure budgets are ignored.
     #[must_use]
     pub fn is_hasty(&self) -> bool {
         self.is_back || self.expedited.is_some()
     }
 
-    /// Whether a place begins once somebody agrees.
+    /// Whether this group requires an approval that has not been given.
     #[must_use]
-    pub fn waits_for_word(&self, place: &Place) -> bool {
-        let wave = self.policy.waves.get(place.wave as usize);
-        let is_asked = wave.is_some_and(|wave| wave.approval == Approval::Required) && !self.is_back;
-        is_asked && !self.approved.contains_key(&place.wave)
+    pub fn waits_for_word(&self, wave_group: &Place) -> bool {
+        let wave = self.policy.waves.get(wave_group.wave as usize);
+        let is_required = wave.is_some_and(|wave| wave.approval == Approval::Required) && !self.is_back;
+        is_required && !self.approved.contains_key(&wave_group.wave)
     }
 
-    /// Clusters that take a slot: they have the goal, are not well on it, have not failed, and nobody left them out.
+    /// The number of clusters that occupy a concurrency slot: updated, not healthy yet, and neither failed nor skipped.
     #[must_use]
     pub fn under_way(&self) -> u64 {
         let counts = |cluster: &&u32| !self.failed.contains(**cluster) && !self.skipped.contains(**cluster);

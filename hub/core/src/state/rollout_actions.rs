@@ -1,4 +1,9 @@
-//! What operators do to rollouts.
+//! Operator actions on rollouts: pause, resume, approve, retry, skip, abort, supersede, expedite and roll back.
+//!
+//! **Invariant:** an action applies only to the goal that the operator reviewed.
+//!
+//! **Invariant:** content that failed, was aborted or was rolled back is never redeployed automatically, whichever
+//! commit contains it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,100 +18,115 @@ use crate::state::rollout::{Rollout, Said, State};
 
 fn gone_on(bundle: &str) -> Refused {
     Refused::Because(format!(
-        "{bundle} has gone on since it was shown; look again with `drover rollout describe {bundle}`"
+        "the rollout of {bundle} has changed since it was shown; check it again with `drover rollout \
+             describe {bundle}`"
     ))
 }
 
 impl Fleet {
-    /// Carries out what somebody wants, if it is still about `goal` ([`Self::subject`]): nothing else was looked at.
-    pub(super) fn order(&mut self, name: &str, goal: Digest, order: &Order, said: Said) -> Result<String, Refused> {
+    /// Executes an action, unless `goal` no longer matches [`Self::action_digest`].
+    pub(super) fn order(
+        &mut self,
+        name: &str,
+        goal: Digest,
+        action: &Order,
+        attribution: Said,
+    ) -> Result<String, Refused> {
         let known = self.bundles.get(name).ok_or_else(|| Refused::unknown("bundle", name))?;
         let mut bundle = (**known).clone();
-        match order {
-            Order::RollBack { .. } if goal != self.subject(&bundle, order) => return Err(gone_on(name)),
-            Order::RollBack { to } => return self.roll_back(name, bundle, *to, said),
+        match action {
+            Order::RollBack { .. } if goal != self.subject(&bundle, action) => return Err(gone_on(name)),
+            Order::RollBack { to } => return self.roll_back(name, bundle, *to, attribution),
             Order::Unpin => return self.unpin(name, bundle),
             _ => {}
         }
         let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.goal == goal);
         let mut rollout = rollout.cloned().ok_or_else(|| gone_on(name))?;
-        let clusters = self.those(&bundle, &rollout, order)?;
-        if matches!((order, &rollout.state), (Order::Resume, State::Running)) {
-            // After that nobody doubts it any more.
+        let clusters = self.those(&bundle, &rollout, action)?;
+        if matches!((action, &rollout.state), (Order::Resume, State::Running)) {
+            // Resuming a running rollout overrides the "hub impaired" check for a limited time.
             self.trusts_silence_until = self.clock_millis + limits::IMPAIRED_SECS_MAX * 1_000;
         }
-        let asks_again = matches!(order, Order::Retry { cluster: None }) && clusters.is_empty();
-        if asks_again && rollout.is_back && bundle.next.is_some() && bundle.pinned.is_none() {
+        let retries_all = matches!(action, Order::Retry { cluster: None }) && clusters.is_empty();
+        if retries_all && rollout.is_back && bundle.next.is_some() && bundle.pinned.is_none() {
             return Ok(self.try_again(name, bundle));
         }
-        let message = rollout.order(order, &clusters, said, self.clock_millis).map_err(Refused::Because)?;
-        match order {
+        let message = rollout.order(action, &clusters, attribution, self.clock_millis).map_err(Refused::Because)?;
+        match action {
             Order::Abort => self.reject(&mut bundle, &known.goal, &rollout),
-            // On the way back it is that which is tried again.
+            // During a rollback, a retry applies to the rollback itself, so the rejected content stays rejected.
             Order::Retry { cluster: None } if !rollout.is_back => bundle.let_try_again(),
             Order::Supersede if bundle.pinned.is_some() => {
-                let why = format!("{name} is held at a release; `drover rollback {name} --unpin` lets it follow Git");
-                return Err(Refused::Because(why));
+                let reason = format!(
+                    "bundle {name} is pinned to a release; run `drover rollback {name} --unpin` to follow Git again"
+                );
+                return Err(Refused::Because(reason));
             }
             _ => {}
         }
         bundle.rollout = Some(Arc::new(rollout));
-        if matches!(order, Order::Supersede) && bundle.next.is_none() {
-            return Err(Refused::Because(format!("nothing newer waits for the rollout of {name}")));
+        if matches!(action, Order::Supersede) && bundle.next.is_none() {
+            return Err(Refused::Because(format!("no newer release is queued behind the rollout of {name}")));
         }
         self.follow_up(&mut bundle);
         self.bundles.insert(name.into(), Arc::new(bundle));
         Ok(stored_text::rollout_result(name, &message))
     }
 
-    /// What clusters were taken back from is given to them once more.
+    /// Allows rolled-back content to be deployed again.
     fn try_again(&mut self, name: &str, mut bundle: Bundle) -> String {
         bundle.let_try_again();
         self.follow_up(&mut bundle);
-        let sets_out = bundle.next.is_none();
+        let starts_now = bundle.next.is_none();
         self.bundles.insert(name.into(), Arc::new(bundle));
-        stored_text::retried_after_rollback(name, sets_out)
+        stored_text::retried_after_rollback(name, starts_now)
     }
 
     fn unpin(&mut self, name: &str, mut bundle: Bundle) -> Result<String, Refused> {
         let pinned = bundle.pinned.take();
-        let (release, _) = pinned.ok_or_else(|| Refused::Because(format!("{name} follows Git already")))?;
+        let (release, _) =
+            pinned.ok_or_else(|| Refused::Because(format!("bundle {name} is not pinned; it already follows Git")))?;
         self.follow_up(&mut bundle);
         self.bundles.insert(name.into(), Arc::new(bundle));
         Ok(stored_text::unpinned(name, release))
     }
 
-    /// Takes a bundle back to a release that is kept.
-    fn roll_back(&mut self, name: &str, mut bundle: Bundle, to: Digest, said: Said) -> Result<String, Refused> {
+    /// Rolls a bundle back to a retained release and pins it there.
+    fn roll_back(&mut self, name: &str, mut bundle: Bundle, to: Digest, attribution: Said) -> Result<String, Refused> {
         let Some(release) = bundle.kept(&to).cloned() else {
             let short = to.short();
-            let why = format!("{name} has no release {short}; `drover history {name}` shows those that are kept");
-            return Err(Refused::Because(why));
+            let reason = format!(
+                "bundle {name} has no release {short} in its history; `drover history {name}` lists the \
+                 available releases"
+            );
+            return Err(Refused::Because(reason));
         };
         if bundle.rollout.is_none() {
-            let why = format!("{name} reaches all clusters at once, without a rollout; revert the commit");
-            return Err(Refused::Because(why));
+            let reason =
+                format!("bundle {name} has no rollout policy, so it cannot be rolled back; revert the commit instead");
+            return Err(Refused::Because(reason));
         }
         let goal = self.as_of(&bundle, &release);
         if let Some(rollout) = bundle.rollout.clone().filter(|rollout| !rollout.is_back) {
-            let brought = bundle.goal.clone();
-            self.reject(&mut bundle, &brought, &rollout);
+            let deployed = bundle.goal.clone();
+            self.reject(&mut bundle, &deployed, &rollout);
         }
         let goal: OrdMap<u32, u32> =
             goal.into_iter().map(|(cluster, pair)| (cluster, self.pairs.intern(pair))).collect();
         self.set_back(&mut bundle, goal);
-        bundle.pinned = Some((to, said));
+        bundle.pinned = Some((to, attribution));
         self.bundles.insert(name.into(), Arc::new(bundle));
         Ok(stored_text::rolled_back(name, to, &release.commit))
     }
 
-    /// What clusters would run of a bundle if it went back to a release: what they had of it, where that is remembered,
-    /// and else its content with the variables of now.
+    /// The pair that each cluster would run after a rollback to `release`: its earlier pair if that is still known,
+    /// otherwise the release's variant with the current variables.
     #[must_use]
     pub fn as_of(&self, bundle: &Bundle, release: &Release) -> Vec<(u32, Pair)> {
         let back = |(cluster, pair): (&u32, &u32)| {
             let was = release.clusters.iter().find(|(_, clusters)| clusters.contains(*cluster));
-            // A cluster that joined since takes what all had, where there was but one, and else keeps what it has.
+            // A cluster that joined later gets the release's variant if there is only one, and otherwise keeps its
+            // assignment.
             let only = release.variants.first().filter(|_| release.variants.len() == 1);
             let now = self.pairs.pair(*pair)?;
             let Some(variant) = was.map(|(variant, _)| variant).or(only) else {
@@ -120,13 +140,15 @@ impl Fleet {
         bundle.wanted().0.iter().filter_map(back).collect()
     }
 
-    /// The clusters that an order is about.
-    fn those(&self, bundle: &Bundle, rollout: &Rollout, order: &Order) -> Result<Vec<u32>, Refused> {
-        match order {
+    /// The clusters that an action applies to.
+    fn those(&self, bundle: &Bundle, rollout: &Rollout, action: &Order) -> Result<Vec<u32>, Refused> {
+        match action {
             Order::Skip { cluster } | Order::Retry { cluster: Some(cluster) } => {
                 let known = self.clusters.get(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
                 if !bundle.goal.contains_key(&known.number) && !bundle.is_in(known.number) {
-                    return Err(Refused::Because(format!("{cluster} has nothing of this bundle, and should not")));
+                    return Err(Refused::Because(format!(
+                        "this bundle neither targets cluster {cluster} nor is deployed there"
+                    )));
                 }
                 Ok(vec![known.number])
             }
@@ -135,11 +157,12 @@ impl Fleet {
         }
     }
 
-    /// What a rollout brought that ended badly is not tried again by itself: what clusters had, or were to get by its goal,
-    /// in which it failed, and where somebody ended it, all that it was to bring.
+    /// Blocks the automatic redeployment of a rollout's content. After a failure, that is the content of the failed
+    /// clusters. After an abort or a manual rollback, it is all that was deployed; an abort includes the content that
+    /// was still to come.
     pub(super) fn reject(&self, bundle: &mut Bundle, goal: &OrdMap<u32, u32>, rollout: &Rollout) {
         let was_moved = |cluster: u32| rollout.moved.contains(cluster);
-        let brought =
+        let deployed =
             |cluster: u32| if was_moved(cluster) { bundle.assigned.get(&cluster) } else { goal.get(&cluster) };
         let clusters = match &rollout.state {
             State::Failed(_) => rollout.failed.0.clone(),
@@ -147,9 +170,9 @@ impl Fleet {
             _ => RoaringBitmap::new(),
         };
         let clusters = if matches!(rollout.state, State::Failed(_)) { clusters } else { clusters | &rollout.moved.0 };
-        let found: Vec<(u32, u32)> = clusters.iter().filter_map(|one| Some((one, *brought(one)?))).collect();
+        let found: Vec<(u32, u32)> = clusters.iter().filter_map(|one| Some((one, *deployed(one)?))).collect();
         let variant = |pair: u32| self.pairs.pair(pair).map(|pair| pair.variant);
-        // What others run is not what was wrong.
+        // A variant that other clusters run is not the cause.
         let others = bundle.assigned.iter().filter(|(cluster, _)| !clusters.contains(**cluster));
         let others: BTreeSet<Digest> = others.filter_map(|(_, pair)| variant(*pair)).collect();
         let variants = found.iter().filter_map(|(_, pair)| variant(*pair)).filter(|one| !others.contains(one));
@@ -157,29 +180,29 @@ impl Fleet {
         found.into_iter().for_each(|(cluster, pair)| bundle.reject_in(cluster, pair));
     }
 
-    /// Whether a goal would bring back what was rejected: to a cluster in which that ended badly, or to others. It is
-    /// something new where a cluster in which it ended badly gets it with other variables, and so shows whether they mend it.
+    /// Whether a goal would redeploy rejected content to any cluster. A rejected variant is allowed if a cluster in
+    /// which it was rejected gets it with different variables, which tests whether they fix it.
     pub(super) fn is_rejected(&self, bundle: &Bundle, goal: &OrdMap<u32, u32>) -> bool {
         let there = || bundle.rejected_in.iter().filter_map(|(cluster, pair)| Some((*pair, *goal.get(cluster)?)));
         if there().any(|(bad, now)| bad == now) {
             return true;
         }
         let variant = |pair: u32| self.pairs.pair(pair).map(|pair| pair.variant);
-        let anew = there().filter(|(bad, now)| variant(*bad) == variant(*now)).filter_map(|(bad, _)| variant(bad));
-        let anew: BTreeSet<Digest> = anew.collect();
-        let is_bad = |variant: Digest| bundle.rejected.contains(&variant) && !anew.contains(&variant);
-        !bundle.rejected.is_empty() && goal.values().filter_map(|pair| variant(*pair)).any(is_bad)
+        let retested = there().filter(|(bad, now)| variant(*bad) == variant(*now)).filter_map(|(bad, _)| variant(bad));
+        let retested: BTreeSet<Digest> = retested.collect();
+        let is_blocked = |variant: Digest| bundle.rejected.contains(&variant) && !retested.contains(&variant);
+        !bundle.rejected.is_empty() && goal.values().filter_map(|pair| variant(*pair)).any(is_blocked)
     }
 }
 
 impl Bundle {
-    /// Somebody wants it, whatever failed before.
     fn let_try_again(&mut self) {
         self.rejected.clear();
         self.rejected_in = OrdSet::new();
     }
 
-    /// A release that the bundle can go back to. One may be kept more than once, for other clusters: the newest counts.
+    /// Finds a release that the bundle can roll back to. If it is retained several times, for different clusters, the
+    /// newest wins.
     #[must_use]
     pub fn kept(&self, release: &Digest) -> Option<&Release> {
         self.releases.iter().rev().find(|one| one.release == *release && !one.variants.is_empty())
@@ -187,26 +210,26 @@ impl Bundle {
 }
 
 impl Rollout {
-    /// Clusters that failed have all their time again, whatever they say until then.
+    /// Gives failed clusters a full deadline again, during which an apply failure does not fail them.
     fn wait_anew(&mut self, clusters: &RoaringBitmap, now_millis: u64) {
         self.failed.0 -= clusters;
         self.forgiven.0 -= clusters;
-        let has_it = clusters & &self.moved.0;
-        self.retried.0 |= &has_it;
-        self.late.extend(has_it.iter().map(|cluster| (cluster, now_millis)));
+        let has_goal = clusters & &self.moved.0;
+        self.retried.0 |= &has_goal;
+        self.late.extend(has_goal.iter().map(|cluster| (cluster, now_millis)));
     }
 
-    /// Tries clusters again that failed or were left out.
+    /// Retries failed or skipped clusters.
     fn retry(&mut self, clusters: &[u32], now_millis: u64) -> Result<String, String> {
         if clusters.is_empty() {
-            return Err("no cluster failed".into());
+            return Err("there are no failed clusters to retry".into());
         }
         for cluster in clusters {
             if self.skipped.0.remove(*cluster) {
                 continue;
             }
             if !self.failed.contains(*cluster) {
-                return Err("this cluster did not fail, and nobody left it out".into());
+                return Err("this cluster has neither failed nor been skipped".into());
             }
             self.wait_anew(&RoaringBitmap::from([*cluster]), now_millis);
         }
@@ -216,27 +239,33 @@ impl Rollout {
         Ok(stored_text::clusters_retried(clusters.len()))
     }
 
-    /// Carries an order out, and says what was done; or why not.
-    fn order(&mut self, order: &Order, clusters: &[u32], said: Said, now_millis: u64) -> Result<String, String> {
+    /// Returns the result or the refusal, as text for the operator.
+    fn order(
+        &mut self,
+        action: &Order,
+        clusters: &[u32],
+        attribution: Said,
+        now_millis: u64,
+    ) -> Result<String, String> {
         let is_over = !self.is_under_way();
-        match (order, &self.state) {
+        match (action, &self.state) {
             (Order::Retry { cluster: None }, State::Aborted(_)) => {
                 self.state = State::Running;
                 let late: RoaringBitmap = self.late.keys().copied().collect();
                 self.wait_anew(&(&self.failed.0 | &late), now_millis);
                 return Ok(stored_text::RETRIED_AFTER_ABORT.into());
             }
-            (_, State::Done) if !matches!(order, Order::Retry { .. } | Order::Skip { .. }) => {
-                return Err("its rollout is done".into());
+            (_, State::Done) if !matches!(action, Order::Retry { .. } | Order::Skip { .. }) => {
+                return Err("the rollout has already finished".into());
             }
             (_, State::Aborted(_)) => {
-                return Err("its rollout was aborted; `drover rollout retry` begins it again".into());
+                return Err("the rollout was aborted; run `drover rollout retry` to restart it".into());
             }
             _ => {}
         }
-        Ok(match order {
+        Ok(match action {
             Order::Pause => {
-                self.state = State::Paused(said);
+                self.state = State::Paused(attribution);
                 stored_text::PAUSED.into()
             }
             Order::Resume if self.state == State::Running => stored_text::resumed_while_impaired(),
@@ -249,12 +278,12 @@ impl Rollout {
                 self.forgiven.0 |= &self.failed.0;
                 stored_text::RESUMED_AFTER_FAILURE.into()
             }
-            // The last one is that of the clusters that match none.
+            // The index after the last wave is valid: it holds the clusters that match no wave.
             Order::Approve { wave } if *wave as usize > self.policy.waves.len() => {
-                return Err(format!("its policy has no wave {}", u64::from(*wave) + 1));
+                return Err(format!("the rollout policy has no wave {}", u64::from(*wave) + 1));
             }
             Order::Approve { wave } => {
-                self.approved.insert(*wave, said);
+                self.approved.insert(*wave, attribution);
                 stored_text::wave_approved(*wave)
             }
             Order::Retry { .. } => self.retry(clusters, now_millis)?,
@@ -263,7 +292,7 @@ impl Rollout {
                 stored_text::cluster_skipped(cluster)
             }
             Order::Expedite => {
-                self.expedited = Some(said);
+                self.expedited = Some(attribution);
                 if matches!(self.state, State::Paused(_)) {
                     return Ok(stored_text::EXPEDITED_WHILE_PAUSED.into());
                 }
@@ -271,11 +300,11 @@ impl Rollout {
                 stored_text::EXPEDITED.into()
             }
             Order::Abort | Order::Supersede if !is_over => {
-                self.state = State::Aborted(said);
+                self.state = State::Aborted(attribution);
                 stored_text::ABORTED.into()
             }
             Order::Abort | Order::Supersede | Order::RollBack { .. } | Order::Unpin => {
-                return Err("its rollout is over".into());
+                return Err("the rollout has already ended".into());
             }
         })
     }

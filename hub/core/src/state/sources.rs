@@ -1,4 +1,4 @@
-//! What sources are, and rewinds that wait.
+//! Adds and removes sources, and holds rewinds for approval.
 
 use proto_model::{limits, name};
 
@@ -10,7 +10,10 @@ impl Fleet {
         let known = self.sources.get(source);
         let same = known.is_some_and(|one| one.url == url && one.reference == reference && one.path == path);
         if known.is_none() && self.sources.len() > limits::SOURCES_MAX {
-            return Err(Refused::Because(format!("a hub follows at most {} further sources", limits::SOURCES_MAX)));
+            return Err(Refused::Because(format!(
+                "a hub can follow at most {} additional sources",
+                limits::SOURCES_MAX
+            )));
         }
         if !same {
             if let Some(head) = known.and_then(|one| one.head.as_ref()) {
@@ -23,13 +26,13 @@ impl Fleet {
         Ok(())
     }
 
-    /// Only once nothing of it is left: what would remain could be told to nobody.
+    /// Refused while the source has bundles, because nothing could update or remove them afterwards.
     pub(super) fn forget_source(&mut self, source: &str) -> Result<(), Refused> {
         let prefix = format!("{source}/");
-        if let Some((left, _)) =
+        if let Some((remaining, _)) =
             self.bundles.range(prefix.clone()..).next().filter(|(name, _)| name.starts_with(&prefix))
         {
-            return Err(Refused::Because(format!("{left} of {source} is still there")));
+            return Err(Refused::Because(format!("source {source} still has bundle {remaining}")));
         }
         self.sources.remove(source).map(drop).ok_or_else(|| Refused::unknown("source", source))
     }
@@ -38,7 +41,7 @@ impl Fleet {
         let at = self.at_unix_millis;
         let known = self.sources.get_mut(source).ok_or_else(|| Refused::unknown("source", source))?;
         if known.head.as_ref().is_some_and(|head| head.commit == commit) {
-            // The source came back by itself: a rewind to the same commit later is another one.
+            // The ref is back at the accepted head. A later rewind to the same commit needs a new approval.
             known.rewind = None;
         } else if known.rewind.as_ref().is_none_or(|rewind| rewind.commit != commit) {
             known.rewind = Some(Rewind { commit: commit.into(), since_unix_millis: at, approved: false });

@@ -14,9 +14,11 @@ use crate::state::command::{Deed, Order};
 use crate::state::rollout::Place;
 
 /// The author of audit lines that no operator caused.
-pub(super) const HUB: &str = "drover-hub";
+pub(crate) const HUB: &str = "drover-hub";
 pub(super) const BACKUP_STARTED: &str = "the backup follows";
-pub(super) const REPEATS_FAILED_CONTENT: &str = "it brings back what failed or was aborted";
+pub(crate) const REPEATS_FAILED_CONTENT: &str = "it brings back what failed or was aborted";
+/// The failure message of a cluster that was disconnected when it failed.
+pub(crate) const SPOKE_DISCONNECTED: &str = "its spoke was not heard";
 pub(super) const RETRIED_AFTER_ABORT: &str = "goes on with what was aborted";
 pub(super) const PAUSED: &str = "paused; nobody else is given the new content, and what is under way is ended";
 pub(super) const RESUMED: &str = "goes on";
@@ -27,33 +29,33 @@ pub(super) const ABORTED: &str = "ended where it was";
 
 /// The name of a wave and its group, as history and status show it.
 #[must_use]
-pub fn wave_title(policy: &RolloutPolicySpec, place: &Place) -> String {
-    let wave = policy.waves.get(place.wave as usize);
+pub fn wave_title(policy: &RolloutPolicySpec, wave_group: &Place) -> String {
+    let wave = policy.waves.get(wave_group.wave as usize);
     let name = match wave.and_then(|wave| wave.name.as_ref()) {
         Some(name) => name.clone(),
         None if wave.is_none() => "the clusters that match no wave".into(),
-        None => format!("wave {}", place.wave + 1),
+        None => format!("wave {}", wave_group.wave + 1),
     };
-    if place.group.is_empty() { name } else { format!("{name}, {}", place.group) }
+    if wave_group.group.is_empty() { name } else { format!("{name}, {}", wave_group.group) }
 }
 
-pub(super) fn audit_line(fleet: &Fleet, deed: &Deed) -> String {
-    let text = action(deed);
-    let Deed::Rollout { bundle, order, .. } = deed else { return text };
+pub(super) fn audit_line(fleet: &Fleet, action: &Deed) -> String {
+    let text = describe_action(action);
+    let Deed::Rollout { bundle, order: kind, .. } = action else { return text };
     let rollout = fleet.bundles.get(bundle).and_then(|bundle| bundle.rollout.as_deref());
-    let Some(rollout) = rollout.filter(|_| !matches!(order, Order::RollBack { .. } | Order::Unpin)) else {
+    let Some(rollout) = rollout.filter(|_| !matches!(kind, Order::RollBack { .. } | Order::Unpin)) else {
         return text;
     };
-    let place = match order {
+    let wave_group = match kind {
         Order::Approve { wave } => Some(Place { wave: *wave, group: String::new() }),
         _ => rollout.at.clone(),
     };
-    let at = place.map(|place| format!(", {}", wave_title(&rollout.policy, &place))).unwrap_or_default();
+    let at = wave_group.map(|wave_group| format!(", {}", wave_title(&rollout.policy, &wave_group))).unwrap_or_default();
     format!("{text}: number {}, release {}{at}", rollout.number, rollout.release.short())
 }
 
-fn action(deed: &Deed) -> String {
-    match deed {
+fn describe_action(action: &Deed) -> String {
+    match action {
         Deed::CreateToken(token) => {
             format!("made join token {} for {}", token.id, token.names.join(", "))
         }
@@ -64,8 +66,8 @@ fn action(deed: &Deed) -> String {
         Deed::Leave { cluster, deletes_objects: true } => {
             format!("let cluster {cluster} leave, and its objects be deleted")
         }
-        Deed::Suspend { cluster, bundle, span_millis } => {
-            format!("suspended {} for {}", target(cluster, bundle.as_deref()), time::span(span_millis / 1_000))
+        Deed::Suspend { cluster, bundle, span_millis: duration_millis } => {
+            format!("suspended {} for {}", target(cluster, bundle.as_deref()), time::span(duration_millis / 1_000))
         }
         Deed::Backup => "took a backup of the hub".into(),
         Deed::ResumeHub => "let the hub go on after its recovery".into(),
@@ -75,14 +77,14 @@ fn action(deed: &Deed) -> String {
         Deed::ApproveRewind { source, commit } => {
             format!("approved the rewind of {source} to {commit}")
         }
-        Deed::Rollout { bundle, order, .. } => rollout_action(order, bundle),
+        Deed::Rollout { bundle, order: kind, .. } => rollout_action(kind, bundle),
         Deed::ApproveDeletions { bundle, .. } => format!("approved deletions of {bundle}"),
     }
 }
 
-fn rollout_action(order: &Order, bundle: &str) -> String {
+fn rollout_action(action: &Order, bundle: &str) -> String {
     let rollout = format!("the rollout of {bundle}");
-    match order {
+    match action {
         Order::Pause => format!("paused {rollout}"),
         Order::Resume => format!("resumed {rollout}"),
         Order::Approve { wave } => format!("approved wave {} of {rollout}", wave + 1),

@@ -1,5 +1,6 @@
-//! What operators want to be left alone for a while: nothing of it is moved, and the spoke is told to keep its hands
-//! off. It ends when the leader's clocks say so (`lead::lapse`), or an operator.
+//! Suspensions set at the hub. Each ends when it expires (`leader::suspension_expiry`) or when an operator resumes it.
+//!
+//! **Invariant:** a suspended bundle or cluster gets no new assignments. The spoke is also told to stop reconciling it.
 
 use std::collections::BTreeMap;
 
@@ -10,34 +11,28 @@ use serde::{Deserialize, Serialize};
 use super::{Fleet, Refused, stored_text};
 use crate::state::command::Lapsed;
 
-/// What is suspended in a cluster, by scope: a full bundle name or [`CLUSTER`].
+/// The suspensions of a cluster, by scope: a full bundle name or [`CLUSTER`].
 pub type Suspensions = BTreeMap<String, Suspension>;
 
-/// One suspension.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Suspension {
-    /// The revision that made it: names it towards the spoke.
+    /// The revision that created it, which identifies it to the spoke.
     pub id: u64,
-    /// Who made it.
     pub who: String,
-    /// Why, in the operator's words.
     pub why: String,
-    /// When it was made.
     pub at_unix_millis: u64,
-    /// When it ends.
     pub until_unix_millis: u64,
 }
 
 impl Fleet {
-    /// What is suspended in a cluster.
     #[must_use]
     pub fn suspensions_of(&self, cluster: &str) -> Suspensions {
         self.suspensions.get(cluster).cloned().unwrap_or_default()
     }
 
-    /// The suspension of a bundle in a cluster: its own or that of the whole cluster, whichever lasts longer, and its
-    /// scope.
+    /// The scope and suspension that cover a bundle in a cluster: its own or the whole cluster's, whichever lasts
+    /// longer.
     #[must_use]
     pub fn suspension(&self, cluster: &str, bundle: &str) -> Option<(&str, &Suspension)> {
         let all = self.suspensions.get(cluster)?;
@@ -45,9 +40,8 @@ impl Fleet {
         found.map(|(scope, one)| (&**scope, one)).max_by_key(|(_, one)| one.until_unix_millis)
     }
 
-    /// Ends what is over.
-    pub(super) fn lapse(&mut self, lapsed: &[Lapsed]) {
-        for Lapsed { cluster, scope, id } in lapsed {
+    pub(super) fn lapse(&mut self, expired: &[Lapsed]) {
+        for Lapsed { cluster, scope, id } in expired {
             let mut all = self.suspensions_of(cluster);
             if all.get(scope).is_some_and(|one| one.id == *id) {
                 all.remove(scope);
@@ -65,42 +59,44 @@ impl Fleet {
         }
     }
 
-    /// Begins a suspension, or puts another in its place.
+    /// Creates or replaces a suspension.
     pub(super) fn suspend(
         &mut self,
         cluster: &str,
         bundle: Option<&str>,
-        span_millis: u64,
-        (who, why): (&str, &str),
+        duration_millis: u64,
+        (actor, reason): (&str, &str),
     ) -> Result<String, Refused> {
         let known = self.clusters.get(cluster).ok_or_else(|| Refused::unknown("cluster", cluster))?;
         if let Some(name) = bundle {
             let found = self.bundles.get(name).ok_or_else(|| Refused::unknown("bundle", name))?;
             if !found.is_in(known.number) && !found.goal.contains_key(&known.number) {
                 return Err(Refused::Because(format!(
-                    "{cluster} neither runs nor should run {name}; `drover explain {cluster}` shows what it runs"
+                    "bundle {name} neither targets cluster {cluster} nor is deployed there; `drover explain \
+                         {cluster}` lists its bundles"
                 )));
             }
         }
         let days = limits::SUSPENSION_SECS_MAX / 86_400;
-        if span_millis == 0 || span_millis > limits::SUSPENSION_SECS_MAX * 1_000 {
+        if duration_millis == 0 || duration_millis > limits::SUSPENSION_SECS_MAX * 1_000 {
             return Err(Refused::Because(format!(
-                "a suspension lasts more than nothing and at most {days} days; suspend again before it ends"
+                "the duration of a suspension must be greater than zero and at most {days} days; to extend \
+                     it, suspend again before it ends"
             )));
         }
-        if why.len() > limits::REASON_BYTES_MAX || why.chars().any(char::is_control) {
+        if reason.len() > limits::REASON_BYTES_MAX || reason.chars().any(char::is_control) {
             let max = limits::REASON_BYTES_MAX;
             return Err(Refused::Because(format!("the reason must be one line of at most {max} bytes")));
         }
         let scope = bundle.unwrap_or(CLUSTER);
         let mut all = self.suspensions_of(cluster);
-        let until_unix_millis = self.at_unix_millis.saturating_add(span_millis);
+        let until_unix_millis = self.at_unix_millis.saturating_add(duration_millis);
         let (id, at_unix_millis) = (self.revision + 1, self.at_unix_millis);
-        let one = Suspension { id, who: who.into(), why: why.into(), at_unix_millis, until_unix_millis };
+        let one = Suspension { id, who: actor.into(), why: reason.into(), at_unix_millis, until_unix_millis };
         all.insert(scope.into(), one);
         if all.len() > limits::SUSPENSIONS_PER_CLUSTER_MAX {
             return Err(Refused::Because(format!(
-                "{cluster} has {} suspensions already; suspend the whole cluster",
+                "cluster {cluster} already has {} suspensions; suspend the whole cluster instead",
                 limits::SUSPENSIONS_PER_CLUSTER_MAX
             )));
         }
@@ -108,7 +104,7 @@ impl Fleet {
         Ok(stored_text::suspended(cluster, bundle, until_unix_millis))
     }
 
-    /// Ends a suspension before its time.
+    /// Ends a suspension early.
     pub(super) fn resume(&mut self, cluster: &str, bundle: Option<&str>) -> Result<String, Refused> {
         if !self.clusters.contains_key(cluster) {
             return Err(Refused::unknown("cluster", cluster));
@@ -119,9 +115,11 @@ impl Fleet {
         let others: Vec<String> =
             all.iter().map(|(scope, one)| stored_text::suspension(cluster, scope, one.until_unix_millis)).collect();
         if ended.is_none() {
-            let others = if others.is_empty() { "nothing".to_owned() } else { others.join(", ") };
-            let what = stored_text::scope_name(cluster, scope);
-            return Err(Refused::Because(format!("{what} is not suspended at the hub; suspended there is: {others}")));
+            let others = if others.is_empty() { "none".to_owned() } else { others.join(", ") };
+            let target = stored_text::scope_name(cluster, scope);
+            return Err(Refused::Because(format!(
+                "{target} is not suspended at the hub; hub suspensions for this cluster: {others}"
+            )));
         }
         self.keep_suspensions(cluster, all);
         Ok(stored_text::resumed(cluster, scope, &others))

@@ -1,4 +1,4 @@
-//! Tests of Fleet: what an entry does, and what it refuses.
+//! Tests of `Fleet`: the effects of entries and their refusals.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
@@ -29,11 +29,11 @@ mod suspend_and_remove;
 mod unproven;
 mod version_skew;
 
-/// Facts of a world in which a variant's digest names its objects.
+/// Fake facts: the objects, dependencies and apply rules of each variant.
 #[derive(Default)]
-struct World(BTreeMap<Digest, Identities>, BTreeMap<Digest, Vec<Dependency>>, BTreeMap<Digest, u32>);
+struct FakeFacts(BTreeMap<Digest, Identities>, BTreeMap<Digest, Vec<Dependency>>, BTreeMap<Digest, u32>);
 
-impl Facts for World {
+impl Facts for FakeFacts {
     fn identities(&self, pair: &Pair) -> Option<Arc<Identities>> {
         self.0.get(&pair.variant).cloned().map(Arc::new)
     }
@@ -47,7 +47,7 @@ impl Facts for World {
     }
 }
 
-impl World {
+impl FakeFacts {
     fn variant(&mut self, kind: &str, names: &[String]) -> Pair {
         let objects: Identities = names
             .iter()
@@ -70,9 +70,9 @@ fn names(count: usize) -> Vec<String> {
 struct Hub {
     fleet: Fleet,
     waiting: Waiting,
-    world: World,
+    facts: FakeFacts,
     now: u64,
-    /// Of every bundle that is published.
+    /// Applied to every published bundle.
     policy: Option<Arc<RolloutPolicySpec>>,
 }
 
@@ -80,7 +80,7 @@ impl Hub {
     fn new(clusters: &[&str]) -> Self {
         let fleet = Fleet::new("h");
         let waiting = Waiting::new();
-        let mut hub = Self { fleet, waiting, world: World::default(), now: 1_700_000_000_000, policy: None };
+        let mut hub = Self { fleet, waiting, facts: FakeFacts::default(), now: 1_700_000_000_000, policy: None };
         hub.waiting.push(Command::Source {
             source: "main".into(),
             url: "/r".into(),
@@ -102,7 +102,7 @@ impl Hub {
     }
 
     fn run(&mut self) {
-        while let Some(next) = self.waiting.next(&self.fleet, &self.world, &Guard::default(), self.now) {
+        while let Some(next) = self.waiting.next(&self.fleet, &self.facts, &Guard::default(), self.now) {
             assert_eq!(next.complaints, []);
             let bytes = next.entry.encode();
             let entry = Entry::decode(&bytes).unwrap();
@@ -145,7 +145,7 @@ impl Hub {
         publish::publish(&self.fleet, &head)
     }
 
-    /// Wants `web` in some clusters with a guard that lets nothing go, and returns that.
+    /// Publishes `web` to some clusters with a guard that allows no deletions, and returns that guard.
     fn publish_strictly(&mut self, commit: &str, web: Pair, to: &[&str]) -> Guard {
         let none = crate::source::catalog::Allowance { percent: None, count: Some(0) };
         let strict = Guard { max_deleted_objects: none, ..Guard::default() };
@@ -203,15 +203,15 @@ impl Hub {
     fn approve(&mut self, bundle: &str, request: &str) -> Vec<Answer> {
         let full = format!("main/{bundle}");
         let known = self.bundle(bundle);
-        let shown = guard::held_digest(&guard::held(&self.fleet, &known));
-        let act = Act {
+        let shown = held_digest(&held(&self.fleet, &known));
+        let operator_request = Act {
             request: request.into(),
             who: "ann".into(),
             why: "meant".into(),
             deed: Deed::ApproveDeletions { bundle: full, shown },
         };
-        assert!(self.waiting.operate(act));
-        let next = self.waiting.next(&self.fleet, &self.world, &Guard::default(), self.now).unwrap();
+        assert!(self.waiting.operate(operator_request));
+        let next = self.waiting.next(&self.fleet, &self.facts, &Guard::default(), self.now).unwrap();
         let answers = self.fleet.apply(&next.entry).unwrap();
         self.run();
         answers
@@ -219,9 +219,9 @@ impl Hub {
 }
 
 #[test]
-fn a_publish_moves_every_cluster_once() {
+fn publish_moves_every_cluster_once() {
     let mut hub = Hub::new(&["a", "b"]);
-    let pair = hub.world.variant("ConfigMap", &names(3));
+    let pair = hub.facts.variant("ConfigMap", &names(3));
     hub.publish("c1", &[("web", pair)]);
     assert!(hub.bundle("web").is_at_goal());
     assert_eq!((hub.generation("a"), hub.generation("b")), (1, 1));
@@ -233,29 +233,29 @@ fn a_publish_moves_every_cluster_once() {
 }
 
 #[test]
-fn a_few_objects_go_and_many_are_held() {
+fn guard_allows_few_deletions_and_holds_many() {
     let mut hub = Hub::new(&["a"]);
-    let thirty = hub.world.variant("ConfigMap", &names(30));
-    let nine_and_twenty = hub.world.variant("ConfigMap", &names(29));
-    let ten = hub.world.variant("ConfigMap", &names(10));
+    let thirty = hub.facts.variant("ConfigMap", &names(30));
+    let twenty_nine = hub.facts.variant("ConfigMap", &names(29));
+    let ten = hub.facts.variant("ConfigMap", &names(10));
     hub.publish("c1", &[("web", thirty)]);
-    hub.publish("c2", &[("web", nine_and_twenty)]);
+    hub.publish("c2", &[("web", twenty_nine)]);
     let bundle = hub.bundle("web");
     assert!(bundle.is_at_goal());
     assert_eq!(bundle.permit(0).deletions, 1);
     hub.publish("c3", &[("web", ten)]);
     let bundle = hub.bundle("web");
-    assert_eq!(hub.fleet.assigned(&bundle, 0), Some(nine_and_twenty));
+    assert_eq!(hub.fleet.assigned(&bundle, 0), Some(twenty_nine));
     assert_eq!(bundle.held[&0].objects, 19);
 }
 
 #[test]
-fn an_emptied_repository_is_held_until_approved() {
+fn emptied_repository_is_held_until_approved() {
     let mut hub = Hub::new(&["a", "b"]);
-    let pair = hub.world.variant("ConfigMap", &names(2));
+    let pair = hub.facts.variant("ConfigMap", &names(2));
     hub.publish("c1", &[("web", pair)]);
     hub.publish("c2", &[]);
-    assert_eq!(hub.bundle("web").held.len(), 2, "an emptied cluster counts whatever the floor");
+    assert_eq!(hub.bundle("web").held.len(), 2, "emptying a cluster is held however few objects it has");
     assert_eq!(hub.bundle("web").assigned.len(), 2);
     let first = hub.approve("web", "r1");
     assert!(matches!(&first[..], [Answer::Operator { .. }]));
@@ -264,16 +264,16 @@ fn an_emptied_repository_is_held_until_approved() {
     let generation = hub.generation("a");
     hub.report("a", "web", generation, None);
     assert_eq!(hub.bundle("web").removing.0.len(), 1);
-    assert_eq!(hub.generation("a"), generation + 1, "what a cluster holds changed");
+    assert_eq!(hub.generation("a"), generation + 1, "the cluster's assignments changed");
     hub.report("b", "web", generation, None);
-    assert!(!hub.fleet.bundles.contains_key("main/web"), "forgotten once it is gone everywhere");
+    assert!(!hub.fleet.bundles.contains_key("main/web"), "dropped once it is removed everywhere");
 }
 
 #[test]
-fn protected_kinds_are_held_one_by_one() {
+fn single_protected_object_is_held() {
     let mut hub = Hub::new(&["a"]);
-    let two = hub.world.variant("PersistentVolumeClaim", &names(2));
-    let one = hub.world.variant("PersistentVolumeClaim", &names(1));
+    let two = hub.facts.variant("PersistentVolumeClaim", &names(2));
+    let one = hub.facts.variant("PersistentVolumeClaim", &names(1));
     hub.publish("c1", &[("db", two)]);
     hub.publish("c2", &[("db", one)]);
     assert_eq!(hub.bundle("db").held[&0].objects, 1);
@@ -283,9 +283,9 @@ fn protected_kinds_are_held_one_by_one() {
 }
 
 #[test]
-fn a_label_change_meets_the_guard_as_a_commit_does() {
+fn label_change_is_guarded_like_a_commit() {
     let mut hub = Hub::new(&["a", "b"]);
-    let pair = hub.world.variant("ConfigMap", &names(2));
+    let pair = hub.facts.variant("ConfigMap", &names(2));
     hub.publish("c1", &[("web", pair)]);
     let head = publish::Head {
         source: "main".into(),
@@ -306,9 +306,9 @@ fn a_label_change_meets_the_guard_as_a_commit_does() {
 }
 
 #[test]
-fn older_health_does_not_count() {
+fn ignores_health_of_an_older_generation() {
     let mut hub = Hub::new(&["a"]);
-    let (first, second) = (hub.world.variant("ConfigMap", &names(1)), hub.world.variant("ConfigMap", &names(2)));
+    let (first, second) = (hub.facts.variant("ConfigMap", &names(1)), hub.facts.variant("ConfigMap", &names(2)));
     hub.publish("c1", &[("web", first)]);
     hub.report("a", "web", 1, Some(first));
     assert!(hub.bundle("web").is_settled(0));
@@ -316,15 +316,15 @@ fn older_health_does_not_count() {
     hub.publish("c3", &[("web", first)]);
     assert_eq!(hub.generation("a"), 3);
     hub.report("a", "web", 1, Some(first));
-    assert!(!hub.bundle("web").is_settled(0), "a report of generation 1 says nothing about 3");
+    assert!(!hub.bundle("web").is_settled(0), "a report for generation 1 does not count for 3");
     hub.report("a", "web", 3, Some(first));
     assert!(hub.bundle("web").is_settled(0));
 }
 
 #[test]
-fn permits_add_up_until_a_cluster_has_arrived() {
+fn permits_accumulate_until_the_cluster_settles() {
     let mut hub = Hub::new(&["a"]);
-    let pairs: Vec<Pair> = [4, 3, 2].map(|count| hub.world.variant("ConfigMap", &names(count))).into();
+    let pairs: Vec<Pair> = [4, 3, 2].map(|count| hub.facts.variant("ConfigMap", &names(count))).into();
     hub.publish("c1", &[("web", pairs[0])]);
     hub.report("a", "web", 1, Some(pairs[0]));
     hub.publish("c2", &[("web", pairs[1])]);
@@ -336,9 +336,9 @@ fn permits_add_up_until_a_cluster_has_arrived() {
 }
 
 #[test]
-fn what_a_removal_may_take_is_still_to_do_when_the_bundle_comes_back() {
+fn removal_permit_survives_readding_the_bundle() {
     let mut hub = Hub::new(&["a"]);
-    let (four, one) = (hub.world.variant("ConfigMap", &names(4)), hub.world.variant("Secret", &names(1)));
+    let (four, one) = (hub.facts.variant("ConfigMap", &names(4)), hub.facts.variant("Secret", &names(1)));
     hub.publish("c1", &[("web", four)]);
     hub.report("a", "web", 1, Some(four));
     hub.publish("c2", &[]);
@@ -346,23 +346,23 @@ fn what_a_removal_may_take_is_still_to_do_when_the_bundle_comes_back() {
     assert_eq!(hub.bundle("web").permit(0).deletions, 4);
     hub.publish("c3", &[("web", one)]);
     assert_eq!(hub.fleet.assigned(&hub.bundle("web"), 0), Some(one));
-    assert_eq!(hub.bundle("web").permit(0).deletions, 4, "nobody said that the four are gone");
+    assert_eq!(hub.bundle("web").permit(0).deletions, 4, "the four deletions were never confirmed");
 }
 
 #[test]
-fn an_undeclared_cluster_keeps_what_it_has() {
+fn undeclared_cluster_keeps_its_assignments() {
     let mut hub = Hub::new(&["a", "b"]);
-    let pair = hub.world.variant("ConfigMap", &names(2));
+    let pair = hub.facts.variant("ConfigMap", &names(2));
     hub.publish("c1", &[("web", pair)]);
     let only_a = BTreeMap::from([("a".to_owned(), BTreeMap::from([("a".into(), "b".into())]))]);
     hub.waiting.push(publish::declare(&hub.fleet, "main", &only_a).unwrap());
     hub.run();
     assert!(hub.fleet.clusters["b"].declaration_removed);
-    let old = hub.world.variant("ConfigMap", &names(3));
+    let old = hub.facts.variant("ConfigMap", &names(3));
     hub.publish_to("c2", &[("web", old)], &["a"]);
     assert_eq!(hub.fleet.assigned(&hub.bundle("web"), 1), Some(pair), "neither an update nor a removal");
     assert!(hub.bundle("web").held.is_empty());
-    // What left Git altogether goes when an operator has seen it, here as everywhere.
+    // A bundle that was removed from Git is removed after approval, as in any other cluster.
     hub.publish("c3", &[]);
     assert!(hub.bundle("web").held.contains_key(&1));
     assert!(hub.bundle("web").assigned.contains_key(&1));
@@ -381,8 +381,8 @@ fn token(uses: u32) -> Token {
     }
 }
 
-fn operator(request: &str, deed: Deed) -> Command {
-    Command::Operator(Act { request: request.into(), who: "ann".into(), why: String::new(), deed })
+fn operator(request: &str, action: Deed) -> Command {
+    Command::Operator(Act { request: request.into(), who: "ann".into(), why: String::new(), deed: action })
 }
 
 fn apply(fleet: &mut Fleet, command: Command) -> Result<Vec<Answer>, Refused> {
@@ -391,7 +391,7 @@ fn apply(fleet: &mut Fleet, command: Command) -> Result<Vec<Answer>, Refused> {
 }
 
 #[test]
-fn tokens_admit_names_keys_and_uses() {
+fn enrollment_checks_name_key_and_use_count() {
     let mut fleet = Fleet::new("h");
     apply(&mut fleet, Command::Token(token(1))).unwrap();
     let enrol =
@@ -409,7 +409,7 @@ fn tokens_admit_names_keys_and_uses() {
 }
 
 #[test]
-fn a_token_for_a_name_that_no_cluster_can_have_is_refused() {
+fn rejects_token_for_an_invalid_cluster_name() {
     let mut fleet = Fleet::new("h");
     let of = |name: &str| Command::Token(Token { names: vec![name.into()], ..token(1) });
     for wrong in ["Bad_Name", "a b", "["] {
@@ -419,7 +419,7 @@ fn a_token_for_a_name_that_no_cluster_can_have_is_refused() {
 }
 
 #[test]
-fn a_revoked_cluster_comes_back_with_a_token_made_afterwards_only() {
+fn revoked_cluster_needs_a_newer_token() {
     let mut fleet = Fleet::new("h");
     let token = |id: &str| Command::Token(Token { id: id.into(), ..token(9) });
     let enrol = |token: &str, key| {
@@ -427,31 +427,31 @@ fn a_revoked_cluster_comes_back_with_a_token_made_afterwards_only() {
         Command::Enrol { cluster, token: token.into(), key }
     };
     apply(&mut fleet, token("joined")).unwrap();
-    apply(&mut fleet, token("in-a-drawer")).unwrap();
+    apply(&mut fleet, token("unused")).unwrap();
     apply(&mut fleet, enrol("joined", 1)).unwrap();
     apply(&mut fleet, operator("r1", Deed::RevokeCluster("edge-1".into()))).unwrap();
-    for old in ["joined", "in-a-drawer"] {
+    for old in ["joined", "unused"] {
         let error = apply(&mut fleet, enrol(old, 1)).unwrap_err().to_string();
         assert!(error.contains("revoked") && error.contains("drover cluster join-token"), "{error}");
     }
     apply(&mut fleet, token("fresh")).unwrap();
     apply(&mut fleet, enrol("fresh", 1)).unwrap();
     assert!(!fleet.clusters["edge-1"].revoked);
-    // A replacement opens the name to another key, not to the tokens from before.
+    // A replacement allows a new key, but not the old tokens.
     apply(&mut fleet, operator("r2", Deed::ReplaceCluster("edge-1".into()))).unwrap();
-    assert!(apply(&mut fleet, enrol("in-a-drawer", 2)).is_err());
+    assert!(apply(&mut fleet, enrol("unused", 2)).is_err());
     apply(&mut fleet, enrol("fresh", 2)).unwrap();
 }
 
 #[test]
-fn a_cluster_that_comes_back_never_means_an_old_fence() {
+fn reused_cluster_name_gets_a_new_incarnation() {
     let mut fleet = Fleet::new("h");
     apply(&mut fleet, Command::Token(token(9))).unwrap();
     let enrol = Command::Enrol { cluster: "edge-1".into(), token: "t".into(), key: Digest([1; 32]) };
     apply(&mut fleet, enrol.clone()).unwrap();
     apply(&mut fleet, operator("r1", Deed::ReplaceCluster("edge-1".into()))).unwrap();
     assert_eq!(fleet.clusters["edge-1"].incarnation, 2);
-    // Who said Hello just before does not say in which cluster the next one runs.
+    // A Hello from just before the replacement must not set the new cluster's UID.
     let late =
         Command::Attach { cluster: "edge-1".into(), session: 1, presented: 0, uid: "old".into(), incarnation: 0 };
     assert!(apply(&mut fleet, late).unwrap_err().to_string().contains("was replaced"));
@@ -462,7 +462,7 @@ fn a_cluster_that_comes_back_never_means_an_old_fence() {
 }
 
 #[test]
-fn an_entry_made_from_another_state_changes_nothing() {
+fn refuses_entry_with_a_stale_parent() {
     let mut fleet = Fleet::new("h");
     let entry = Entry { parent: 7, at_unix_millis: 1, commands: vec![Command::Token(token(1))] };
     let before = fleet.clone();
@@ -471,7 +471,7 @@ fn an_entry_made_from_another_state_changes_nothing() {
 }
 
 #[test]
-fn a_refused_command_takes_its_whole_entry_along() {
+fn refused_command_undoes_its_whole_entry() {
     let mut fleet = Fleet::new("h");
     let commands = vec![
         Command::Token(token(1)),
@@ -483,9 +483,9 @@ fn a_refused_command_takes_its_whole_entry_along() {
 }
 
 #[test]
-fn a_repeated_request_gives_the_first_answer() {
+fn repeated_request_returns_the_first_result() {
     let mut hub = Hub::new(&["a"]);
-    let pair = hub.world.variant("ConfigMap", &names(2));
+    let pair = hub.facts.variant("ConfigMap", &names(2));
     hub.publish("c1", &[("web", pair)]);
     hub.publish("c2", &[]);
     let first = hub.approve("web", "r1");
@@ -495,7 +495,7 @@ fn a_repeated_request_gives_the_first_answer() {
 }
 
 #[test]
-fn an_entry_of_a_later_version_is_not_read() {
+fn rejects_newer_formats() {
     assert!(Entry::decode(&[9, 1, 2]).is_err());
     assert!(Fleet::decode(&[9]).is_err());
     assert!(Entry::decode(&[]).is_err());

@@ -1,4 +1,4 @@
-//! Rollouts as people see them: wave by wave, in numbers, with the clusters that are in trouble.
+//! Rollout progress: cluster counts per wave, and the clusters that have problems.
 
 use std::sync::Arc;
 
@@ -6,101 +6,87 @@ use proto_model::{Digest, time};
 use roaring::RoaringBitmap;
 
 use super::Memory;
-use super::rollout_holds::Turns;
+use super::rollout_holds::{Turns, with_readable_state};
 use crate::planner::rollout::{self, Sight, Stand};
 use crate::state::rollout::{Place, Rollout, Said, State, title};
 use crate::state::{Bundle, Fleet, Past};
 
-/// Clusters in trouble that are named in each wave; the rest are counted.
+/// The maximum number of problem clusters named per wave; the rest are only counted.
 const NAMED_MAX: usize = 20;
 
-/// The rollout of a bundle, and what belongs to it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RolloutView {
-    /// Full name of the bundle.
     pub bundle: String,
-    /// The rollout itself.
     pub rollout: Arc<Rollout>,
-    /// Clusters that should have what it brings.
+    /// The number of clusters in the rollout.
     pub clusters: u64,
-    /// Those of them that have it, and are Applied and Healthy on it.
+    /// The number of clusters that are Applied and Healthy on the goal.
     pub well: u64,
-    /// Its waves, group by group, in their order.
+    /// One item per group, in rollout order.
     pub waves: Vec<WaveView>,
-    /// Whether something newer waits for its end.
+    /// Whether a newer goal is queued.
     pub has_next: bool,
-    /// The release at which somebody holds the bundle, and who.
     pub pinned: Option<(Digest, Said)>,
-    /// Whether the hub cannot tell silence from its own trouble.
+    /// Whether the hub itself may be the cause of disconnections.
     pub is_impaired: bool,
-    /// The rollouts before it, newest last.
+    /// Earlier rollouts, newest last.
     pub past: Vec<Past>,
 }
 
-/// One wave, or one group of it.
+/// The progress of one wave, or of one group in it. The counts are numbers of clusters.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WaveView {
-    /// As people know it.
     pub title: String,
-    /// Its number, as an approval names it.
+    /// Index in the policy, as used by approvals.
     pub wave: u32,
-    /// How far it is.
     pub stand: Stand,
-    /// How long it soaks yet, in milliseconds; 0 where it does not.
+    /// The remaining soak time; 0 if the wave is not soaking.
     pub soaks_millis: u64,
-    /// How many clusters may be under way at a time.
+    /// The concurrency limit.
     pub slots: u64,
-    /// Its clusters.
     pub clusters: u64,
-    /// Those that have the goal, and are Applied and Healthy on it.
+    /// Applied and Healthy on the goal.
     pub well: u64,
-    /// Those that have it, and are not.
+    /// Assigned the goal, but not healthy yet.
     pub under_way: u64,
-    /// Those that failed.
     pub failed: u64,
-    /// Those that are not heard.
     pub silent: u64,
-    /// Those that wait for their maintenance window.
+    /// Waiting for a maintenance window.
     pub shut: u64,
-    /// Those that the deletion guard holds.
+    /// Held by the deletion guard.
     pub held: u64,
-    /// When it began, in milliseconds since 1970; 0: not yet.
+    /// 0 if the wave has not started.
     pub began_unix_millis: u64,
-    /// Who agreed to it.
     pub approved: Option<Said>,
-    /// Its clusters in trouble, at most twenty.
     pub troubles: Vec<Trouble>,
-    /// Those beyond.
+    /// The number of problem clusters that are not listed.
     pub troubles_more: u64,
 }
 
-/// A cluster that failed, or is not well on what it was given.
+/// A cluster that failed, is not healthy yet, or blocks its wave.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
-    /// Its name.
     pub cluster: String,
-    /// Whether it failed.
     pub has_failed: bool,
-    /// Whether it has not got it, is not heard, and holds its wave up.
+    /// Whether the wave waits for this cluster, which is unavailable and not updated yet.
     pub is_awaited: bool,
-    /// What its spoke says, or that it says nothing.
     pub message: String,
 }
 
-/// The rollouts of all bundles that have one, or of those named.
+/// The rollouts of the bundles in `only`, or of all bundles if it is empty.
 #[must_use]
-pub fn rollouts(fleet: &Fleet, memory: &impl Memory, only: &[String]) -> Vec<RolloutView> {
-    let turns = Turns::new(fleet, memory.around());
+pub fn rollouts(fleet: &Fleet, status_source: &impl Memory, only: &[String]) -> Vec<RolloutView> {
+    let rollout_holds = Turns::new(fleet, status_source.around());
     let wanted = fleet.bundles.iter().filter(|(name, _)| only.is_empty() || only.contains(name));
     wanted
         .filter_map(|(name, bundle)| {
             let rollout = bundle.rollout.as_ref()?;
-            Some(Desk { fleet, memory, turns: &turns, name, bundle, rollout }.view())
+            Some(ViewBuilder { fleet, memory: status_source, turns: &rollout_holds, name, bundle, rollout }.view())
         })
         .collect()
 }
 
-struct Desk<'a, M> {
+struct ViewBuilder<'a, M> {
     fleet: &'a Fleet,
     memory: &'a M,
     turns: &'a Turns<'a>,
@@ -109,121 +95,132 @@ struct Desk<'a, M> {
     rollout: &'a Arc<Rollout>,
 }
 
-impl<M: Memory> Desk<'_, M> {
+impl<M: Memory> ViewBuilder<'_, M> {
     fn view(&self) -> RolloutView {
         let (bundle, rollout) = (self.bundle, self.rollout);
-        let places = self.turns.places(self.name, bundle, rollout);
-        let around = self.turns.around();
-        let all = || places.values().flatten();
-        let off: RoaringBitmap = all().filter(|at| !bundle.has_goal(*at)).collect();
-        let has_it: RoaringBitmap = all().collect::<RoaringBitmap>() - &off;
-        let is_well = |at: &u32| self.fleet.by_number(*at).is_some_and(|(_, known)| self.fleet.is_well(bundle, known));
-        let settled: RoaringBitmap = has_it.iter().filter(is_well).collect();
-        let well = settled - &around.heard.away;
+        let groups = self.turns.places(self.name, bundle, rollout);
+        let inputs = self.turns.around();
+        let all = || groups.values().flatten();
+        let off_goal: RoaringBitmap = all().filter(|at| !bundle.has_goal(*at)).collect();
+        let has_goal: RoaringBitmap = all().collect::<RoaringBitmap>() - &off_goal;
+        let is_healthy =
+            |at: &u32| self.fleet.by_number(*at).is_some_and(|(_, known)| self.fleet.is_well(bundle, known));
+        let settled: RoaringBitmap = has_goal.iter().filter(is_healthy).collect();
+        let healthy = settled - &inputs.heard.away;
         let none = RoaringBitmap::new();
-        let shut = if rollout.is_hasty() { none.clone() } else { around.shut(&rollout.policy, &places) };
-        let sight = Sight {
-            places: &places,
-            off: &off,
+        let window_closed = if rollout.is_hasty() { none.clone() } else { inputs.shut(&rollout.policy, &groups) };
+        let rollout_inputs = Sight {
+            places: &groups,
+            off: &off_goal,
             held: &bundle.held.keys().copied().collect(),
             left_alone: &none,
             suspended: &none,
-            away: &around.heard.away,
-            silent: &around.heard.silent,
-            unjoined: &around.heard.unjoined,
-            well: &well,
+            away: &inputs.heard.away,
+            silent: &inputs.heard.silent,
+            unjoined: &inputs.heard.unjoined,
+            well: &healthy,
             broken: &none,
             blocked: &none,
-            shut: &shut,
-            now_millis: around.now_millis,
-            is_impaired: around.heard.is_impaired,
+            shut: &window_closed,
+            now_millis: inputs.now_millis,
+            is_impaired: inputs.heard.is_impaired,
         };
         RolloutView {
             bundle: self.name.to_owned(),
-            rollout: Arc::clone(rollout),
+            rollout: with_readable_state(bundle, rollout),
             clusters: all().count() as u64,
-            well: well.len(),
-            waves: places.keys().map(|place| self.wave(place, &sight)).collect(),
+            well: healthy.len(),
+            waves: groups.keys().map(|wave_group| self.wave(wave_group, &rollout_inputs)).collect(),
             has_next: bundle.next.is_some(),
             pinned: bundle.pinned.clone(),
-            is_impaired: around.heard.is_impaired,
+            is_impaired: inputs.heard.is_impaired,
             past: bundle.past.iter().cloned().collect(),
         }
     }
 
-    fn wave(&self, place: &Place, sight: &Sight<'_>) -> WaveView {
+    fn wave(&self, wave_group: &Place, rollout_inputs: &Sight<'_>) -> WaveView {
         let rollout = self.rollout;
-        let members = sight.places.get(place).cloned().unwrap_or_default();
-        let (stand, slots) = rollout::stand(rollout, sight, place);
-        let well = &members & sight.well;
-        let under_way = (&members & &rollout.moved.0) - sight.off - &well;
+        let members = rollout_inputs.places.get(wave_group).cloned().unwrap_or_default();
+        let (state, slots) = rollout::stand(rollout, rollout_inputs, wave_group);
+        let healthy = &members & rollout_inputs.well;
+        let in_flight = (&members & &rollout.moved.0) - rollout_inputs.off - &healthy;
         let failed = &members & &rollout.failed.0;
-        let awaited = rollout::awaited(rollout, sight, place) - &failed;
-        let mut troubles: Vec<u32> = (&(&under_way | &failed) | &awaited).iter().collect();
-        // Those that failed first: they are what somebody looks for.
-        troubles.sort_by_key(|cluster| (!failed.contains(*cluster), !awaited.contains(*cluster), *cluster));
-        let began = rollout.entered.iter().rev().find(|(entered, _)| entered == place);
+        let awaited = rollout::awaited(rollout, rollout_inputs, wave_group) - &failed;
+        let mut problems: Vec<u32> = (&(&in_flight | &failed) | &awaited).iter().collect();
+        // List failed clusters first, because operators look for them.
+        problems.sort_by_key(|cluster| (!failed.contains(*cluster), !awaited.contains(*cluster), *cluster));
+        let began = rollout.entered.iter().rev().find(|(entered, _)| entered == wave_group);
         WaveView {
-            title: title(&rollout.policy, place),
-            wave: place.wave,
-            stand,
-            soaks_millis: if let Stand::Soaks(until) = stand { until.saturating_sub(sight.now_millis) } else { 0 },
-            slots,
-            clusters: members.len(),
-            well: well.len(),
-            under_way: (&under_way - &failed).len(),
-            failed: failed.len(),
-            silent: members.intersection_len(sight.silent),
-            shut: if stand == Stand::UnderWay {
-                ((&members & sight.off) & ((sight.shut - sight.silent) - sight.held)).len()
+            title: title(&rollout.policy, wave_group),
+            wave: wave_group.wave,
+            stand: state,
+            soaks_millis: if let Stand::Soaks(until) = state {
+                until.saturating_sub(rollout_inputs.now_millis)
             } else {
                 0
             },
-            held: (&members & sight.off).intersection_len(sight.held),
+            slots,
+            clusters: members.len(),
+            well: healthy.len(),
+            under_way: (&in_flight - &failed).len(),
+            failed: failed.len(),
+            silent: members.intersection_len(rollout_inputs.silent),
+            shut: if state == Stand::UnderWay {
+                ((&members & rollout_inputs.off)
+                    & ((rollout_inputs.shut - rollout_inputs.silent) - rollout_inputs.held))
+                    .len()
+            } else {
+                0
+            },
+            held: (&members & rollout_inputs.off).intersection_len(rollout_inputs.held),
             began_unix_millis: began.map_or(0, |(_, at)| *at),
-            approved: rollout.approved.get(&place.wave).cloned(),
-            troubles: troubles.iter().take(NAMED_MAX).filter_map(|at| self.trouble(*at, &awaited, sight)).collect(),
-            troubles_more: troubles.len().saturating_sub(NAMED_MAX) as u64,
+            approved: rollout.approved.get(&wave_group.wave).cloned(),
+            troubles: problems
+                .iter()
+                .take(NAMED_MAX)
+                .filter_map(|at| self.problem(*at, &awaited, rollout_inputs))
+                .collect(),
+            troubles_more: problems.len().saturating_sub(NAMED_MAX) as u64,
         }
     }
 
-    fn trouble(&self, cluster: u32, awaited: &RoaringBitmap, sight: &Sight<'_>) -> Option<Trouble> {
+    fn problem(&self, cluster: u32, awaited: &RoaringBitmap, rollout_inputs: &Sight<'_>) -> Option<Trouble> {
         let (name, _) = self.fleet.by_number(cluster)?;
         Some(Trouble {
             cluster: name.to_owned(),
             has_failed: self.rollout.failed.contains(cluster),
             is_awaited: awaited.contains(cluster),
-            message: self.words(name, cluster, sight),
+            message: self.problem_message(name, cluster, rollout_inputs),
         })
     }
 
-    /// What is wrong in a cluster, in its spoke's words where it has any.
-    fn words(&self, name: &str, cluster: u32, sight: &Sight<'_>) -> String {
-        if sight.away.contains(cluster) {
-            return "its spoke is not heard".into();
+    /// A cluster's problem, from its spoke's report if there is one.
+    fn problem_message(&self, name: &str, cluster: u32, rollout_inputs: &Sight<'_>) -> String {
+        if rollout_inputs.away.contains(cluster) {
+            return "the spoke is not connected".into();
         }
-        if self.rollout.failed.contains(cluster) && sight.off.contains(cluster) {
-            return "its spoke was not heard when its turn came".into();
+        if self.rollout.failed.contains(cluster) && rollout_inputs.off.contains(cluster) {
+            return "the spoke was offline when its wave started".into();
         }
-        // Who has the goal already is told of in its spoke's words.
-        let suspension = self.fleet.suspension(name, self.name).filter(|_| sight.off.contains(cluster));
+        // For a cluster that already has the goal, the spoke's report is more useful.
+        let suspension = self.fleet.suspension(name, self.name).filter(|_| rollout_inputs.off.contains(cluster));
         if let Some((_, one)) = suspension {
-            return format!("it is suspended until {}", time::utc(one.until_unix_millis));
+            return format!("suspended until {}", time::utc(one.until_unix_millis));
         }
         if self.bundle.is_settled(cluster) {
-            return "it is well again".into();
+            return "healthy again".into();
         }
         self.bundle.in_words(cluster, self.memory.report(name, self.name).as_deref())
     }
 }
 
-/// How a rollout ended, in one word: one that was under way when another took its place was superseded.
+/// The state name of a past rollout. One that was still running when it was replaced is "superseded".
 #[must_use]
 pub fn last_word(state: &State) -> &'static str {
     if *state == State::Running { "superseded" } else { word(state) }
 }
 
-/// The state of a rollout in one word.
+/// The state name used in JSON output and metric labels.
 #[must_use]
 pub fn word(state: &State) -> &'static str {
     match state {

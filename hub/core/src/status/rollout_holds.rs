@@ -1,8 +1,9 @@
-//! Where clusters stand in the rollouts of their bundles, in words.
+//! Explains why a rollout has not updated a cluster yet.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use proto_model::{Digest, time};
 use roaring::RoaringBitmap;
@@ -10,13 +11,13 @@ use roaring::RoaringBitmap;
 use super::hold::{Hold, HoldKind, hold};
 use super::{BundleView, ClusterBundle, Memory};
 use crate::planner::guard::{Losses, Queued};
-use crate::planner::rollout::{self, Places, Sight, Wait};
+use crate::planner::rollout::{self, Places, Sight, Wait, wave_label};
 use crate::planner::{self, Around};
 use crate::source::window::Gate;
 use crate::state::rollout::{Place, Rollout, Said, State, title};
-use crate::state::{Bundle, Fleet};
+use crate::state::{Bundle, Fleet, stored_text};
 
-/// The places of clusters, worked out once for all that are shown.
+/// Caches wave groups and cross-bundle waits for the duration of one status request.
 pub(super) struct Turns<'a> {
     fleet: &'a Fleet,
     around: Around,
@@ -29,12 +30,12 @@ pub(super) struct Turns<'a> {
 }
 
 impl<'a> Turns<'a> {
-    pub(super) fn new(fleet: &'a Fleet, mut around: Around) -> Self {
-        // A replica that has just started was not told yet what time it is.
-        around.now_millis = around.now_millis.max(fleet.clock_millis);
+    pub(super) fn new(fleet: &'a Fleet, mut inputs: Around) -> Self {
+        // A replica that has just started has not received the leader's time yet.
+        inputs.now_millis = inputs.now_millis.max(fleet.clock_millis);
         Self {
             fleet,
-            around,
+            around: inputs,
             places: RefCell::default(),
             shut: RefCell::default(),
             awaited: RefCell::default(),
@@ -44,7 +45,6 @@ impl<'a> Turns<'a> {
         }
     }
 
-    /// What the leader sees beside the log.
     pub(super) fn around(&self) -> &Around {
         &self.around
     }
@@ -55,27 +55,28 @@ impl<'a> Turns<'a> {
         Rc::clone(known.or_insert_with(|| Rc::new(planner::places(self.fleet, bundle, &rollout.policy))))
     }
 
-    /// Clusters of a bundle whose windows are closed.
-    fn shut(&self, name: &str, rollout: &Rollout, places: &Places) -> Rc<RoaringBitmap> {
+    /// The bundle's clusters whose maintenance window is closed.
+    fn shut(&self, name: &str, rollout: &Rollout, groups: &Places) -> Rc<RoaringBitmap> {
         let mut all = self.shut.borrow_mut();
         let known = all.entry(name.to_owned());
-        Rc::clone(known.or_insert_with(|| Rc::new(self.around.shut(&rollout.policy, places))))
+        Rc::clone(known.or_insert_with(|| Rc::new(self.around.shut(&rollout.policy, groups))))
     }
 
-    /// The time on the wall, as near as it is known here.
+    /// The best available wall-clock time.
     fn unix_millis(&self) -> u64 {
         self.fleet.at_unix_millis.max(self.around.minute().unwrap_or_default() * 60_000)
     }
 
-    /// Why a rollout does not give a cluster its goal.
-    pub(super) fn hold(&self, place: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
-        let rollout = place.bundle.rollout.as_deref().filter(|_| !view.is_at_goal)?;
-        if place.bundle.next.is_some() && place.bundle.has_goal(place.known.number) {
-            return Some(behind_next(place, rollout));
+    /// The hold that the bundle's rollout places on a cluster, if any.
+    pub(super) fn hold(&self, target: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
+        let rollout =
+            &*with_readable_state(target.bundle, target.bundle.rollout.as_ref().filter(|_| !view.is_at_goal)?);
+        if target.bundle.next.is_some() && target.bundle.has_goal(target.known.number) {
+            return Some(behind_next(target, rollout));
         }
-        let (none, places) = (RoaringBitmap::new(), self.places(place.full, place.bundle, rollout));
-        let sight = Sight {
-            places: &places,
+        let (none, groups) = (RoaringBitmap::new(), self.places(target.full, target.bundle, rollout));
+        let rollout_inputs = Sight {
+            places: &groups,
             off: &none,
             held: &none,
             left_alone: &none,
@@ -86,18 +87,18 @@ impl<'a> Turns<'a> {
             well: &none,
             broken: &none,
             blocked: &none,
-            shut: &self.shut(place.full, rollout, &places),
+            shut: &self.shut(target.full, rollout, &groups),
             now_millis: self.around.now_millis,
             is_impaired: self.around.heard.is_impaired,
         };
-        let cluster = place.known.number;
-        let Some(wait) = rollout::why(rollout, &sight, cluster) else {
-            // What somebody took the others back to may want variables that this cluster has no value for any more.
-            return place.bundle.pinned.as_ref().map(|pinned| held_back(place.full, pinned));
+        let cluster = target.known.number;
+        let Some(wait) = rollout::why(rollout, &rollout_inputs, cluster) else {
+            // The pinned release may use variables that this cluster no longer defines.
+            return target.bundle.pinned.as_ref().map(|pinned| held_back(target.full, pinned));
         };
-        let own = places.iter().find(|(_, members)| members.contains(cluster)).map(|(own, _)| own);
+        let own = groups.iter().find(|(_, members)| members.contains(cluster)).map(|(own, _)| own);
         let (policy, now_millis) = (&rollout.policy, self.around.now_millis);
-        let (kind, message) = words(place.full, rollout, &wait, now_millis);
+        let (kind, message) = words(target.full, rollout, &wait, now_millis);
         let mut hold = Hold { wave: own.map(|own| title(policy, own)), ..hold(kind, None, message) };
         match wait {
             Wait::Window => {
@@ -112,60 +113,61 @@ impl<'a> Turns<'a> {
             }
             Wait::Failed(at) => hold.behind = Some(title(policy, &at)),
             Wait::Slot { slots } => hold.slots = Some(slots),
-            Wait::Paused(said) | Wait::Aborted(said) => hold.by = Some(said.who),
+            Wait::Paused(attribution) | Wait::Aborted(attribution) => hold.by = Some(attribution.who),
             Wait::Approval { .. } | Wait::Offline | Wait::Skipped | Wait::Impaired => {}
         }
         Some(hold)
     }
 
-    /// Objects go over between the bundle and another one, whose newer goal has not set out.
-    pub(super) fn behind_queued(&self, memory: &impl Memory, place: &ClusterBundle<'_>) -> Option<Hold> {
+    /// The hold for a transfer with another bundle whose new goal is still queued.
+    pub(super) fn behind_queued(&self, status_source: &impl Memory, target: &ClusterBundle<'_>) -> Option<Hold> {
         let find = || {
             let mut queued = self.queued.borrow_mut();
             let queued = queued.get_or_insert_default();
-            queued.follow(self.fleet, memory);
-            queued.awaited(self.fleet, memory, place.full, place.bundle)
+            queued.follow(self.fleet, status_source);
+            queued.awaited(self.fleet, status_source, target.full, target.bundle)
         };
         let mut behind = self.behind.borrow_mut();
-        let mut awaited = behind.entry(place.full.to_owned()).or_insert_with(find).iter();
-        let (other, _) = awaited.find(|(_, clusters)| clusters.contains(place.known.number))?;
+        let mut awaited = behind.entry(target.full.to_owned()).or_insert_with(find).iter();
+        let (other, _) = awaited.find(|(_, clusters)| clusters.contains(target.known.number))?;
         let until = match self.fleet.bundles.get(other)?.pinned {
-            Some(_) => format!("is held at an older release until `drover rollback {other} --unpin`"),
-            None => format!("first ends an older rollout; `drover rollout supersede {other}` ends that at once"),
+            Some(_) => format!("is pinned to an older release; run `drover rollback {other} --unpin` to release it"),
+            None => format!(
+                "is still finishing an older rollout; run `drover rollout supersede {other}` to start its new one now"
+            ),
         };
-        let message = format!(
-            "objects go over between it and bundle {other}, so that both change together, and that one {until}"
-        );
+        let message =
+            format!("objects move between this bundle and {other}, so both must update together, but {other} {until}");
         Some(Hold { bundle: Some(other.clone()), ..hold(HoldKind::Owner, None, message) })
     }
 
-    /// What to do about another bundle for which one waits in a cluster.
-    pub(super) fn why_not(&self, memory: &impl Memory, place: &ClusterBundle<'_>, other: &str) -> String {
-        let mut missing = self.words_missing(memory, place.full, place.known.number).into_iter();
-        match missing.find(|(asked, _)| self.is_crossed(memory, place.full, asked)) {
-            Some((asked, wave)) => {
-                format!("that needs somebody's word: `drover rollout approve {asked} --wave {}`", wave + 1)
+    /// The next step for an operator when this bundle waits for `other`.
+    pub(super) fn why_not(&self, status_source: &impl Memory, target: &ClusterBundle<'_>, other: &str) -> String {
+        let mut missing = self.words_missing(status_source, target.full, target.known.number).into_iter();
+        match missing.find(|(unapproved, _)| self.is_crossed(status_source, target.full, unapproved)) {
+            Some((unapproved, wave)) => {
+                format!("this needs an approval: `drover rollout approve {unapproved} --wave {}`", wave + 1)
             }
-            None => format!("see why with `drover explain {} {other}`", place.cluster),
+            None => format!("run `drover explain {} {other}` to see why", target.cluster),
         }
     }
 
-    /// The wave of a bundle that a cluster is in, where that comes later and needs a word.
+    /// The cluster's wave in a bundle's rollout, if that wave has not started and needs approval.
     fn unasked(&self, name: &str, cluster: u32) -> Option<u32> {
         let bundle = self.fleet.bundles.get(name)?;
         let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.state == State::Running)?;
-        let places = self.places(name, bundle, rollout);
-        let (place, _) = places.iter().find(|(_, members)| members.contains(cluster))?;
-        let comes_later = !rollout.has_passed(place) && rollout.at.as_ref() != Some(place);
-        (comes_later && rollout.waits_for_word(place)).then_some(place.wave)
+        let groups = self.places(name, bundle, rollout);
+        let (target, _) = groups.iter().find(|(_, members)| members.contains(cluster))?;
+        let comes_later = !rollout.has_passed(target) && rollout.at.as_ref() != Some(target);
+        (comes_later && rollout.waits_for_word(target)).then_some(target.wave)
     }
 
-    /// Whether another bundle waits for this one, itself or through further ones: nobody would be asked for its word before
-    /// its turn, and that would never come.
-    fn is_crossed(&self, memory: &impl Memory, name: &str, other: &str) -> bool {
+    /// Whether `other` waits for this bundle, directly or indirectly. That is a deadlock: `other` would ask for its
+    /// approval only on reaching the wave, which it never does.
+    fn is_crossed(&self, status_source: &impl Memory, name: &str, other: &str) -> bool {
         let (mut open, mut seen) = (vec![other], BTreeSet::from([other]));
         while let Some(waiting) = open.pop() {
-            let awaited = self.awaited(memory, waiting);
+            let awaited = self.awaited(status_source, waiting);
             if awaited.contains(&name) {
                 return true;
             }
@@ -174,34 +176,44 @@ impl<'a> Turns<'a> {
         false
     }
 
-    /// The bundles for which the wave under way of one waits: for a later wave of them that needs a word, or because it depends
-    /// on them where they have not come to.
-    fn awaited(&self, memory: &impl Memory, name: &str) -> BTreeSet<&'a str> {
+    /// The bundles that this bundle's current wave waits for: those with a later wave that needs approval, and
+    /// dependencies that are not updated yet.
+    fn awaited(&self, status_source: &impl Memory, name: &str) -> BTreeSet<&'a str> {
         let bundle = self.fleet.bundles.get(name);
         let Some((bundle, rollout)) = bundle.and_then(|one| Some((one, one.rollout.as_ref()?))) else {
             return BTreeSet::new();
         };
         let needed = |at: u32| {
-            let all = self.fleet.goal(bundle, at).and_then(|pair| memory.depends_on(&pair.variant)).unwrap_or_default();
+            let all = self
+                .fleet
+                .goal(bundle, at)
+                .and_then(|pair| status_source.depends_on(&pair.variant))
+                .unwrap_or_default();
             let others = all.into_iter().filter_map(|one| self.fleet.bundles.get_key_value(&one.bundle));
             others.filter(move |(_, other)| !other.has_goal(at)).map(|(other, _)| other.as_str())
         };
         let find = || {
-            let stands = rollout.under_way() <= rollout.waiting.0.len();
-            let words = rollout.members.0.iter().filter(|_| stands).flat_map(|at| self.words_missing(memory, name, at));
-            words.map(|(other, _)| other).chain(rollout.waiting.0.iter().flat_map(needed)).collect()
+            let is_stalled = rollout.under_way() <= rollout.waiting.0.len();
+            let approvals = rollout
+                .members
+                .0
+                .iter()
+                .filter(|_| is_stalled)
+                .flat_map(|at| self.words_missing(status_source, name, at));
+            approvals.map(|(other, _)| other).chain(rollout.waiting.0.iter().flat_map(needed)).collect()
         };
         self.awaited.borrow_mut().entry(name.to_owned()).or_insert_with(find).clone()
     }
 
-    /// Of the bundles with which one changes together in a cluster, those whose wave there comes later and needs a word.
-    fn words_missing(&self, memory: &impl Memory, name: &str, cluster: u32) -> Vec<(&'a str, u32)> {
+    /// The bundles that must update together with this one in a cluster, and whose wave there has not started and needs
+    /// approval.
+    fn words_missing(&self, status_source: &impl Memory, name: &str, cluster: u32) -> Vec<(&'a str, u32)> {
         let others = self.fleet.bundles.keys().filter(|other| *other != name);
         let mut missing: Vec<_> =
             others.filter_map(|other| Some((other.as_str(), self.unasked(other, cluster)?))).collect();
         if !missing.is_empty() {
-            let ties = self.ties.get_or_init(|| ties(self.fleet, memory)).get(&cluster);
-            let together = planner::tied(ties.map(Vec::as_slice).unwrap_or_default(), name);
+            let transfers = self.ties.get_or_init(|| ties(self.fleet, status_source)).get(&cluster);
+            let together = planner::tied(transfers.map(Vec::as_slice).unwrap_or_default(), name);
             missing.retain(|(other, _)| together.contains(other));
         }
         missing
@@ -209,105 +221,132 @@ impl<'a> Turns<'a> {
 
     fn closed(&self, gate: Gate) -> String {
         match (gate, self.around.minute()) {
-            (_, None) => {
-                "the clocks of the hub's replicas differ, and until they agree all windows count as closed".into()
-            }
+            (_, None) => "the clocks of the hub replicas disagree, so all maintenance windows count as closed; \
+                     synchronize the clocks"
+                .into(),
             (Gate::Shut(Some(opens)), Some(minute)) => {
                 let left = (opens / 1_000).saturating_sub(minute * 60);
-                format!("its maintenance window opens at {}, in {}", time::utc(opens), time::span(left))
+                format!(
+                    "waiting for the maintenance window, which opens at {} (in {})",
+                    time::utc(opens),
+                    time::span(left)
+                )
             }
-            _ => "its maintenance window never opens".into(),
+            _ => "the maintenance window never opens; check its schedule".into(),
         }
     }
 }
 
-/// Which bundle hands objects to which one that is not there yet, by cluster.
+/// The rollout for display. If the hub itself aborted it, the frozen reason in the state is replaced with a clear one.
+pub(super) fn with_readable_state(bundle: &Bundle, rollout: &Arc<Rollout>) -> Arc<Rollout> {
+    let is_blocked = |by: &Said| by.who == stored_text::HUB && by.why == stored_text::REPEATS_FAILED_CONTENT;
+    if !matches!(&rollout.state, State::Aborted(by) if is_blocked(by)) {
+        return Arc::clone(rollout);
+    }
+    let last_attempt = bundle.past.iter().rev().find(|record| record.release == rollout.release && !record.is_back);
+    let outcome = match last_attempt.map(|record| &record.failed[..]) {
+        Some([only]) => format!("failed on {}", only.0),
+        Some([first, ..]) => format!("failed on {} and other clusters", first.0),
+        _ => "failed, was aborted or was rolled back earlier".into(),
+    };
+    let reason = format!("Git still asks for a release that {outcome}");
+    let state = State::Aborted(Said { who: stored_text::HUB.into(), why: reason });
+    Arc::new(Rollout { state, ..(**rollout).clone() })
+}
+
+/// Pending transfers as (previous owner, new owner), by cluster.
 type Ties<'a> = BTreeMap<u32, Vec<(&'a str, &'a str)>>;
 
-fn ties<'a>(fleet: &'a Fleet, memory: &impl Memory) -> Ties<'a> {
-    let (mut losses, mut ties) = (Losses::new(fleet, memory), Ties::new());
-    for (giver, bundle) in fleet.bundles.iter().filter(|(_, bundle)| !bundle.is_at_goal()) {
-        let off = bundle.assigned.keys().copied().filter(|cluster| !bundle.has_goal(*cluster));
-        for (cluster, loss) in losses.of(giver, bundle, off) {
-            for (taker, _) in loss.waits.iter().filter_map(|taker| fleet.bundles.get_key_value(taker)) {
-                ties.entry(cluster).or_default().push((giver, taker));
+fn ties<'a>(fleet: &'a Fleet, status_source: &impl Memory) -> Ties<'a> {
+    let (mut calculator, mut transfers) = (Losses::new(fleet, status_source), Ties::new());
+    for (previous_owner, bundle) in fleet.bundles.iter().filter(|(_, bundle)| !bundle.is_at_goal()) {
+        let off_goal = bundle.assigned.keys().copied().filter(|cluster| !bundle.has_goal(*cluster));
+        for (cluster, removals) in calculator.of(previous_owner, bundle, off_goal) {
+            for (new_owner, _) in removals.waits.iter().filter_map(|new_owner| fleet.bundles.get_key_value(new_owner)) {
+                transfers.entry(cluster).or_default().push((previous_owner, new_owner));
             }
         }
     }
-    ties
+    transfers
 }
 
-fn held_back(bundle: &str, (release, said_by): &(Digest, Said)) -> Hold {
-    let (release, by) = (release.short(), said(said_by));
+fn held_back(bundle: &str, (release, attribution): &(Digest, Said)) -> Hold {
+    let (release, by) = (release.short(), said(attribution));
     let message =
-        format!("it is held at release {release} {by}; `drover rollback {bundle} --unpin` lets it follow Git again");
-    Hold { by: Some(said_by.who.clone()), ..hold(HoldKind::Pinned, None, message) }
+        format!("pinned to release {release} {by}; run `drover rollback {bundle} --unpin` to follow Git again");
+    Hold { by: Some(attribution.who.clone()), ..hold(HoldKind::Pinned, None, message) }
 }
 
-/// A cluster has what its rollout brings, and Git wants something else by now.
-fn behind_next(place: &ClusterBundle<'_>, rollout: &Rollout) -> Hold {
-    let bundle = place.full;
-    if let Some(pinned) = &place.bundle.pinned {
+/// The hold for a cluster that has the current rollout's goal while a newer goal is queued.
+fn behind_next(target: &ClusterBundle<'_>, rollout: &Rollout) -> Hold {
+    let bundle = target.full;
+    if let Some(pinned) = &target.bundle.pinned {
         return held_back(bundle, pinned);
     }
     if rollout.is_back {
-        let message = "what Git wants failed, and clusters go back to what they had; a fix follows once they are there";
+        let message =
+            "the release in Git failed and is being rolled back; a fix can roll out once the rollback has finished";
         return hold(HoldKind::Failed, None, message);
     }
     let message = format!(
-        "something newer follows once the rollout under way has ended; `drover rollout supersede {bundle}` lets it begin at once"
+        "a newer release is queued behind the current rollout; run `drover rollout supersede {bundle}` to \
+             start it now"
     );
     hold(HoldKind::Wave, None, message)
 }
 
-fn said(Said { who, why }: &Said) -> String {
-    if why.is_empty() { format!("by {who}") } else { format!("by {who}: {why}") }
+fn said(Said { who: actor, why: reason }: &Said) -> String {
+    if reason.is_empty() { format!("by {actor}") } else { format!("by {actor}: {reason}") }
 }
 
-/// What agrees to a wave, and to nothing newer than what is shown.
+/// Includes the commit if it is known, so that the command cannot approve a newer release.
 fn approve(bundle: &str, rollout: &Rollout) -> String {
     match rollout.commit.get(..10) {
-        Some(commit) => format!("waits for somebody's word: `drover rollout approve {bundle} --commit {commit}`"),
-        None => format!("waits for somebody's word: `drover rollout approve {bundle}`"),
+        Some(commit) => format!("is waiting for approval: `drover rollout approve {bundle} --commit {commit}`"),
+        None => format!("is waiting for approval: `drover rollout approve {bundle}`"),
     }
 }
 
 fn words(bundle: &str, rollout: &Rollout, wait: &Wait, now_millis: u64) -> (HoldKind, String) {
     let policy = &rollout.policy;
     match wait {
-        Wait::Wave { place, at, soaks_until_millis, is_asked } => {
-            let before = at.as_ref().map_or_else(|| "the first wave".into(), |at| title(policy, at));
-            let soaks = match soaks_until_millis {
+        Wait::Wave { place: target, at, soaks_until_millis, is_asked: awaits_approval } => {
+            let before = at.as_ref().map_or_else(|| "the first wave".into(), |at| wave_label(policy, at));
+            let progress = match soaks_until_millis {
                 Some(until) => {
-                    format!("soaks for another {}", time::span(until.saturating_sub(now_millis).div_ceil(1_000)))
+                    format!("is soaking for another {}", time::span(until.saturating_sub(now_millis).div_ceil(1_000)))
                 }
-                None if *is_asked => approve(bundle, rollout),
-                None => "is under way".into(),
+                None if *awaits_approval => approve(bundle, rollout),
+                None => "is running".into(),
             };
-            (HoldKind::Wave, format!("its turn comes with {}; {before} {soaks}", title(policy, place)))
+            (HoldKind::Wave, format!("waiting for {}; {before} {progress}", wave_label(policy, target)))
         }
         Wait::Slot { slots } => {
-            (HoldKind::Slot, format!("it waits for a slot: {slots} at a time, and as many are under way"))
+            (HoldKind::Slot, format!("waiting for a free slot: the wave updates {slots} at a time (maxConcurrent)"))
         }
         Wait::Approval { wave: number } => {
-            let place = Place { wave: *number, group: String::new() };
-            let name = title(policy, &place);
+            let target = Place { wave: *number, group: String::new() };
+            let name = wave_label(policy, &target);
             (HoldKind::Approval, format!("{name} {}", approve(bundle, rollout)))
         }
-        Wait::Window => (HoldKind::Window, "its maintenance window is closed".into()),
-        Wait::Offline => (HoldKind::Offline, "its spoke is not connected; it follows when it is back".into()),
-        Wait::Skipped => (HoldKind::Skipped, "somebody left it out of this rollout".into()),
-        Wait::Failed(place) => {
-            let name = title(policy, place);
-            let next =
-                format!("`drover rollout resume {bundle}` goes on all the same, and a fix takes its place at once");
+        Wait::Window => (HoldKind::Window, "the maintenance window is closed".into()),
+        Wait::Offline => {
+            (HoldKind::Offline, "the spoke is not connected; the cluster is updated when it reconnects".into())
+        }
+        Wait::Skipped => (HoldKind::Skipped, "an operator skipped this cluster in the current rollout".into()),
+        Wait::Failed(target) => {
+            let name = wave_label(policy, target);
+            let next = format!(
+                "push a fix or run `drover rollback {bundle}` (`drover rollout resume {bundle}` would deploy \
+                     the failing release to more clusters)"
+            );
             (HoldKind::Failed, format!("too many clusters failed in {name}; {next}"))
         }
         Wait::Paused(by) => (HoldKind::Paused, format!("the rollout was paused {}", said(by))),
         Wait::Aborted(by) => (HoldKind::Aborted, format!("the rollout was aborted {}", said(by))),
         Wait::Impaired => {
-            let why = "the hub cannot tell silence from its own trouble, and begins nothing until it can";
-            (HoldKind::Impaired, format!("{why}; if you can, say `drover rollout resume {bundle}`"))
+            let reason = "the rollout is on hold because clusters disconnected together and the hub may be the cause";
+            (HoldKind::Impaired, format!("{reason}; if the hub is healthy, run `drover rollout resume {bundle}`"))
         }
     }
 }

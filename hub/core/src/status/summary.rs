@@ -1,4 +1,4 @@
-//! A bundle over all its clusters, in numbers: what `clusters` shows pair by pair, counted.
+//! Per-bundle cluster counts: the aggregate of the views that `clusters` returns.
 
 use proto_model::{Digest, Health, Sync};
 use roaring::RoaringBitmap;
@@ -8,37 +8,35 @@ use crate::planner::guard;
 use crate::state::command::Bits;
 use crate::state::{Bundle, Fleet};
 
-/// A bundle over all its clusters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BundleSummary {
-    /// Full name.
     pub bundle: String,
-    /// Head of its source.
+    /// The head of the bundle's source.
     pub commit: String,
-    /// Folder that it is read from.
+    /// The bundle's folder in its source.
     pub path: String,
-    /// Clusters that should run it.
+    /// The number of target clusters.
     pub clusters: u64,
-    /// Of those, clusters that are assigned their goal.
+    /// Target clusters that are assigned their goal.
     pub current: u64,
-    /// Applied, by what was said last.
+    /// Clusters whose last report is Applied.
     pub applied: u64,
-    /// Healthy, and connected: silence is no health.
+    /// Clusters that are Healthy and connected.
     pub healthy: u64,
-    /// Clusters with a hold, of whatever kind.
+    /// Clusters with any kind of hold.
     pub held: u64,
-    /// Names what the guard holds; `None` where it holds nothing.
+    /// Identifies the deletions that the guard holds, if any.
     pub held_digest: Option<Digest>,
-    /// Failed, by what was said last.
+    /// Clusters whose last report is Failed.
     pub failed: u64,
 }
 
-/// All bundles: from bits where all is well, pair by pair where it is not.
+/// Summarizes all bundles. Settled clusters are counted from bitmaps; only the others are examined one by one.
 #[must_use]
-pub fn bundles(fleet: &Fleet, memory: &impl Memory) -> Vec<BundleSummary> {
-    let connections = Connections::of(fleet, memory);
-    let defects = defects(fleet, memory);
-    let summary = |(name, bundle)| summary(fleet, memory, &connections, (name, bundle), defects.get(name));
+pub fn bundles(fleet: &Fleet, status_source: &impl Memory) -> Vec<BundleSummary> {
+    let connections = Connections::of(fleet, status_source);
+    let defects = defects(fleet, status_source);
+    let summary = |(name, bundle)| summary(fleet, status_source, &connections, (name, bundle), defects.get(name));
     fleet.bundles.iter().map(|(name, bundle)| summary((name, &**bundle))).collect()
 }
 
@@ -49,9 +47,9 @@ struct Connections {
 }
 
 impl Connections {
-    fn of(fleet: &Fleet, memory: &impl Memory) -> Self {
+    fn of(fleet: &Fleet, status_source: &impl Memory) -> Self {
         let mut all: Vec<(u32, Option<Connection>)> =
-            fleet.clusters.iter().map(|(name, known)| (known.number, memory.connection(name))).collect();
+            fleet.clusters.iter().map(|(name, known)| (known.number, status_source.connection(name))).collect();
         all.sort_by_key(|(number, _)| *number);
         let is_connected = |one: &Option<Connection>| one.as_ref().is_some_and(|one| one.connected);
         let connected = all.iter().filter(|(_, one)| is_connected(one)).map(|(number, _)| *number).collect();
@@ -66,7 +64,7 @@ impl Connections {
 
 fn summary(
     fleet: &Fleet,
-    memory: &impl Memory,
+    status_source: &impl Memory,
     connections: &Connections,
     (name, bundle): (&String, &Bundle),
     defect: Option<&Defect>,
@@ -79,7 +77,7 @@ fn summary(
     let bits = |sets: &[Bits], at: Option<usize>| {
         at.and_then(|at| sets.get(at)).map(|bits| bits.0.clone()).unwrap_or_default()
     };
-    let sync = |word| bits(&bundle.sync, Sync::ALL.iter().position(|one| *one == word));
+    let sync = |value| bits(&bundle.sync, Sync::ALL.iter().position(|one| *one == value));
     let applied = sync(Sync::Applied);
     let healthy = bits(&bundle.health, Health::ALL.iter().position(|one| *one == Health::Healthy));
     let healthy = healthy & &connections.connected;
@@ -90,7 +88,7 @@ fn summary(
     let is_held = |number: &u32| {
         let Some((cluster, known)) = fleet.by_number(*number) else { return false };
         let connection = connections.get(*number);
-        is_held(fleet, memory, &ClusterBundle { cluster, known, full: name, bundle, connection, defect })
+        is_held(fleet, status_source, &ClusterBundle { cluster, known, full: name, bundle, connection, defect })
     };
     let held = unsettled.iter().filter(is_held).count() as u64;
     BundleSummary {
@@ -101,19 +99,21 @@ fn summary(
         current: current.len(),
         applied: applied.len(),
         healthy: healthy.len(),
-        // A defect holds what is settled, too: nobody can tell what the head asks for.
+        // A defect holds settled clusters too, because the content at the head is unknown.
         held: held + defect.map_or(0, |_| settled.len()),
         held_digest: (!bundle.held.is_empty()).then(|| guard::held_digest(&guard::held(fleet, bundle))),
         failed: sync(Sync::Failed).len(),
     }
 }
 
-/// Whether a cluster that is not settled has a hold.
-fn is_held(fleet: &Fleet, memory: &impl Memory, place: &ClusterBundle<'_>) -> bool {
-    // What the guard would let go need not be worked out to be counted.
-    if place.defect.is_some() || place.bundle.held.contains_key(&place.known.number) {
+/// Whether an unsettled cluster has a hold.
+fn is_held(fleet: &Fleet, status_source: &impl Memory, target: &ClusterBundle<'_>) -> bool {
+    // Counting a guard hold does not require computing its deletions.
+    if target.defect.is_some() || target.bundle.held.contains_key(&target.known.number) {
         return true;
     }
-    let is_held = |view: &super::BundleView| !view.is_at_goal && place.bundle.rollout.is_some();
-    place.without_hold(fleet, memory).is_some_and(|view| is_held(&view) || hold::of_state(place, &view).is_some())
+    let is_held = |view: &super::BundleView| !view.is_at_goal && target.bundle.rollout.is_some();
+    target
+        .without_hold(fleet, status_source)
+        .is_some_and(|view| is_held(&view) || hold::of_state(target, &view).is_some())
 }

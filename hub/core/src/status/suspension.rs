@@ -1,4 +1,4 @@
-//! What is left alone for a while, and who wants that: at the hub, which Fleet knows, or at the cluster, which its spoke
+//! Describes suspensions: those set at the hub, which are in `Fleet`, and those set in the cluster, which its spoke
 //! reports.
 
 use proto_model::protocol_text::SUSPENDED_LOCALLY;
@@ -9,46 +9,41 @@ use super::hold::hold;
 use super::{Connection, Hold, HoldKind};
 use crate::state::{Fleet, Suspension};
 
-/// A suspension, as people see it.
+/// The scope, times, actor and reason are known only for suspensions set at the hub.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Suspended {
-    /// Whether it was made at the hub; else at the cluster.
+    /// Whether it was set at the hub, as opposed to in the cluster.
     pub at_hub: bool,
-    /// At the hub: whether it is of the cluster as a whole.
     pub whole_cluster: bool,
-    /// At the hub: when it was made, milliseconds since 1970.
     pub since_unix_millis: Option<u64>,
-    /// At the hub: when it ends, milliseconds since 1970.
     pub until_unix_millis: Option<u64>,
-    /// At the hub: who made it.
     pub by: String,
-    /// At the hub: why.
     pub reason: String,
-    /// All of it in words.
+    /// The full description for operators.
     pub message: String,
-    /// Whether the spoke is too old to heed it.
+    /// Whether the spoke is too old to honour it.
     pub is_ignored: bool,
 }
 
-/// All that keeps a bundle suspended in a cluster.
+/// All suspensions that cover a bundle in a cluster.
 pub(super) fn of_bundle(
     fleet: &Fleet,
     (cluster, bundle): (&str, &str),
     connection: Option<&Connection>,
-    says_suspended: bool,
+    reported_suspended: bool,
     report: Option<&Report>,
 ) -> Vec<Suspended> {
     let found = fleet.suspension(cluster, bundle);
     let mut all: Vec<Suspended> =
-        found.map(|(scope, one)| at_hub(cluster, scope, one, connection, says_suspended)).into_iter().collect();
+        found.map(|(scope, one)| at_hub(cluster, scope, one, connection, reported_suspended)).into_iter().collect();
     let problems = report.into_iter().flat_map(|report| &report.problems);
-    let mut words =
+    let mut details =
         problems.filter(|one| one.object.is_none()).filter_map(|one| one.message.strip_prefix(SUSPENDED_LOCALLY));
-    // An older spoke does not say where it was told.
-    let message = match words.next() {
-        Some(rest) => format!("suspended at the cluster until {rest}; `drover-spoke resume` there ends it"),
-        None if says_suspended && all.is_empty() => {
-            "suspended at the cluster: `drover-spoke status` there says until when".to_owned()
+    // An older spoke reports only the flag, without details.
+    let message = match details.next() {
+        Some(rest) => format!("suspended in the cluster until {rest}; run `drover-spoke resume` there to end it"),
+        None if reported_suspended && all.is_empty() => {
+            "suspended in the cluster; run `drover-spoke status` there to see until when".to_owned()
         }
         None => return all,
     };
@@ -65,13 +60,12 @@ pub(super) fn of_bundle(
     all
 }
 
-/// That of the cluster as a whole.
+/// The hold for a suspension of the whole cluster.
 pub(super) fn of_cluster(fleet: &Fleet, cluster: &str, connection: Option<&Connection>) -> Option<Hold> {
     let one = fleet.suspensions.get(cluster)?.get(CLUSTER)?;
     Some(hold_of(&at_hub(cluster, CLUSTER, one, connection, true)))
 }
 
-/// What keeps a cluster from its goal for it.
 pub(super) fn hold_of(one: &Suspended) -> Hold {
     Hold {
         until_unix_millis: one.until_unix_millis,
@@ -80,17 +74,23 @@ pub(super) fn hold_of(one: &Suspended) -> Hold {
     }
 }
 
-/// `is_heeded`: its spoke said so, or there is nothing that it could say it of.
-fn at_hub(cluster: &str, scope: &str, one: &Suspension, connection: Option<&Connection>, is_heeded: bool) -> Suspended {
+/// `is_confirmed`: the spoke has reported the suspension, or there is no bundle to report it for.
+fn at_hub(
+    cluster: &str,
+    scope: &str,
+    one: &Suspension,
+    connection: Option<&Connection>,
+    is_confirmed: bool,
+) -> Suspended {
     let whole_cluster = scope == CLUSTER;
     let bundle = if whole_cluster { String::new() } else { format!(" {scope}") };
-    let what = if whole_cluster { ", with the whole cluster" } else { "" };
-    let why = if one.why.is_empty() { String::new() } else { format!(": {}", one.why) };
+    let scope_note = if whole_cluster { " (whole cluster)" } else { "" };
+    let reason = if one.why.is_empty() { String::new() } else { format!(": {}", one.why) };
     let until = time::utc(one.until_unix_millis);
     let is_ignored = connection.is_some_and(|one| one.connected && one.ignores_suspensions);
     let ignored = match () {
-        () if is_ignored => " (its spoke is too old to heed that, and goes on correcting drift)",
-        () if !is_heeded => " (its spoke has not said yet that it has heard of it; until then it corrects drift)",
+        () if is_ignored => " (the spoke is too old to support suspensions and still corrects drift)",
+        () if !is_confirmed => " (not yet confirmed by the spoke, which corrects drift until then)",
         () => "",
     };
     Suspended {
@@ -101,7 +101,7 @@ fn at_hub(cluster: &str, scope: &str, one: &Suspension, connection: Option<&Conn
         by: one.who.clone(),
         reason: one.why.clone(),
         message: format!(
-            "suspended until {until} by {}{what}{why}; `drover resume {cluster}{bundle}` ends it{ignored}",
+            "suspended until {until} by {}{scope_note}{reason}; run `drover resume {cluster}{bundle}` to end it{ignored}",
             one.who
         ),
         is_ignored,

@@ -1,4 +1,4 @@
-//! Tests of what people see: commits, holds and their words.
+//! Tests of status views: commits, holds and their messages.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod rollout_holds;
@@ -11,7 +11,7 @@ use crate::planner::guard::Identities;
 use crate::state::command::{Act, Command, Deed, Entry, Observation, Observations, Pair, Quarantine, Seen};
 
 #[derive(Default)]
-struct Desk {
+struct Fixture {
     fleet: Fleet,
     connections: BTreeMap<String, Connection>,
     reports: BTreeMap<(String, String), Arc<Report>>,
@@ -25,7 +25,7 @@ impl Default for Fleet {
     }
 }
 
-impl Facts for Desk {
+impl Facts for Fixture {
     fn required_rules(&self, variant: &Digest) -> Option<u32> {
         Some(if *variant == pair("new feature").variant { 2 } else { 0 })
     }
@@ -37,7 +37,7 @@ impl Facts for Desk {
     }
 }
 
-impl Memory for Desk {
+impl Memory for Fixture {
     fn connection(&self, cluster: &str) -> Option<Connection> {
         self.connections.get(cluster).cloned()
     }
@@ -56,11 +56,11 @@ fn pair(name: &str) -> Pair {
     Pair { variant: Digest::of(name.as_bytes()), variables: Digest::default() }
 }
 
-impl Desk {
+impl Fixture {
     /// One declared cluster `a`, connected and joined, with bundle `main/web` published.
     fn new() -> Self {
-        let mut desk = Self::default();
-        desk.apply(Command::Source {
+        let mut fixture = Self::default();
+        fixture.apply(Command::Source {
             source: "main".into(),
             url: "/r".into(),
             reference: "main".into(),
@@ -68,12 +68,12 @@ impl Desk {
             verified: false,
         });
         let declared = BTreeMap::from([("a".to_owned(), BTreeMap::new())]);
-        desk.apply(publish::declare(&desk.fleet, "main", &declared).unwrap());
-        desk.fleet.clusters.get_mut("a").unwrap().key = Some(Digest::default());
-        desk.publish("c1", Some("v1"));
-        desk.move_all();
-        desk.connect(true);
-        desk
+        fixture.apply(publish::declare(&fixture.fleet, "main", &declared).unwrap());
+        fixture.fleet.clusters.get_mut("a").unwrap().key = Some(Digest::default());
+        fixture.publish("c1", Some("v1"));
+        fixture.move_all();
+        fixture.connect(true);
+        fixture
     }
 
     fn apply(&mut self, command: Command) {
@@ -111,7 +111,7 @@ impl Desk {
 
     fn see(&mut self, variant: &str, sync: Sync, health: Health, problem: Option<&str>) {
         let generation = self.fleet.clusters["a"].generation;
-        // A spoke says both: that it is, and where it was told.
+        // A spoke reports both the flag and the details of a local suspension.
         let suspended = problem.is_some_and(|words| words.starts_with("is suspended"));
         let flags = u8::from(suspended) << 1;
         self.apply(Command::Observe(Observations {
@@ -159,201 +159,202 @@ impl Desk {
 }
 
 #[test]
-fn a_settled_bundle_has_no_hold() {
-    let mut desk = Desk::new();
-    desk.see("v1", Sync::Applied, Health::Healthy, None);
-    assert!(desk.bundle().is_settled());
-    assert_eq!(desk.hold(), "none");
+fn settled_bundle_has_no_hold() {
+    let mut fixture = Fixture::new();
+    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    assert!(fixture.bundle().is_settled());
+    assert_eq!(fixture.hold(), "none");
 }
 
 #[test]
-fn the_commit_follows_the_head_while_the_content_is_the_same() {
-    let mut desk = Desk::new();
-    assert_eq!(desk.bundle().commit.as_deref(), Some("c1"));
-    desk.publish("c2", Some("v1"));
-    assert_eq!(desk.bundle().commit.as_deref(), Some("c2"));
-    desk.publish("c3", Some("v2"));
-    assert_eq!(desk.bundle().commit.as_deref(), Some("c2"), "the last commit with this content");
-    desk.move_all();
-    assert_eq!(desk.bundle().commit.as_deref(), Some("c3"));
-    desk.publish("c4", Some("v2"));
-    desk.publish("c5", None);
-    assert_eq!(desk.bundle().commit.as_deref(), Some("c4"), "the last commit that declared it");
+fn commit_follows_the_head_while_content_is_unchanged() {
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.bundle().commit.as_deref(), Some("c1"));
+    fixture.publish("c2", Some("v1"));
+    assert_eq!(fixture.bundle().commit.as_deref(), Some("c2"));
+    fixture.publish("c3", Some("v2"));
+    assert_eq!(fixture.bundle().commit.as_deref(), Some("c2"), "the last commit with this content");
+    fixture.move_all();
+    assert_eq!(fixture.bundle().commit.as_deref(), Some("c3"));
+    fixture.publish("c4", Some("v2"));
+    fixture.publish("c5", None);
+    assert_eq!(fixture.bundle().commit.as_deref(), Some("c4"), "the last commit that declared it");
 }
 
 #[test]
-fn a_dependency_speaks_for_itself() {
-    let mut desk = Desk::new();
-    let words = "waits for bundle main/db (healthy)";
-    desk.see("v1", Sync::Waiting, Health::Progressing, Some(words));
-    assert_eq!(desk.hold(), format!("dependency 9000 {words}"));
+fn dependency_hold_uses_the_spoke_message() {
+    let mut fixture = Fixture::new();
+    let message = "waits for bundle main/db (healthy)";
+    fixture.see("v1", Sync::Waiting, Health::Progressing, Some(message));
+    assert_eq!(fixture.hold(), format!("dependency 9000 {message}"));
 }
 
 #[test]
-fn a_foreign_object_names_itself() {
-    let mut desk = Desk::new();
-    for words in ["exists, not ours: ConfigMap shop/web", "belongs to bundle main/db of this cluster"] {
-        desk.see("v1", Sync::Failed, Health::Degraded, Some(words));
-        assert_eq!(desk.hold(), format!("owner 9000 {words}"));
+fn owner_hold_uses_the_spoke_message() {
+    let mut fixture = Fixture::new();
+    for message in ["exists, not ours: ConfigMap shop/web", "belongs to bundle main/db of this cluster"] {
+        fixture.see("v1", Sync::Failed, Health::Degraded, Some(message));
+        assert_eq!(fixture.hold(), format!("owner 9000 {message}"));
     }
 }
 
 #[test]
-fn a_silent_spoke_is_offline_since_it_was_heard() {
-    let mut desk = Desk::new();
-    desk.connect(false);
-    assert_eq!(desk.hold(), "offline 7000 its spoke is not connected");
+fn offline_hold_starts_at_the_last_message() {
+    let mut fixture = Fixture::new();
+    fixture.connect(false);
+    assert_eq!(fixture.hold(), "offline 7000 the spoke is not connected");
 }
 
 #[test]
-fn what_settled_is_of_unknown_health_once_its_spoke_is_silent() {
-    let mut desk = Desk::new();
-    desk.see("v1", Sync::Applied, Health::Healthy, None);
-    assert_eq!((desk.hold().as_str(), desk.bundle().health), ("none", Health::Healthy));
-    desk.connect(false);
-    assert_eq!(desk.hold(), "offline 7000 its spoke is not connected");
-    assert_eq!((desk.bundle().sync, desk.bundle().health), (Sync::Applied, Health::Unknown));
+fn health_is_unknown_while_disconnected() {
+    let mut fixture = Fixture::new();
+    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    assert_eq!((fixture.hold().as_str(), fixture.bundle().health), ("none", Health::Healthy));
+    fixture.connect(false);
+    assert_eq!(fixture.hold(), "offline 7000 the spoke is not connected");
+    assert_eq!((fixture.bundle().sync, fixture.bundle().health), (Sync::Applied, Health::Unknown));
 }
 
 #[test]
-fn a_defect_holds_what_runs_and_nobody_can_tell_that_it_is_the_head() {
-    let mut desk = Desk::new();
-    desk.see("v1", Sync::Applied, Health::Healthy, None);
-    desk.publish("c2", Some("v1"));
-    assert_eq!((desk.hold().as_str(), desk.bundle().commit.as_deref()), ("none", Some("c2")));
-    desk.defect(Some(8_000));
-    let expected = "defect 8000 web/drover.yaml:5: unknown field (it keeps what it had meanwhile)";
-    assert_eq!(desk.hold(), expected);
-    assert_eq!(desk.bundle().commit.as_deref(), Some("c1"));
+fn defect_holds_the_bundle_at_the_commit_that_introduced_it() {
+    let mut fixture = Fixture::new();
+    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    fixture.publish("c2", Some("v1"));
+    assert_eq!((fixture.hold().as_str(), fixture.bundle().commit.as_deref()), ("none", Some("c2")));
+    fixture.defect(Some(8_000));
+    let expected =
+        "defect 8000 web/drover.yaml:5: unknown field (the cluster keeps its current release until this is fixed)";
+    assert_eq!(fixture.hold(), expected);
+    assert_eq!(fixture.bundle().commit.as_deref(), Some("c1"));
 }
 
 #[test]
-fn the_guard_names_what_would_go_and_the_command() {
-    let mut desk = Desk::new();
-    desk.publish("c2", None);
+fn guard_hold_lists_objects_and_the_approve_command() {
+    let mut fixture = Fixture::new();
+    fixture.publish("c2", None);
     let moves = crate::state::command::BundleMoves {
         bundle: "main/web".into(),
         held: vec![(1, crate::state::command::Bits([0].into()))],
         ..crate::state::command::BundleMoves::default()
     };
-    desk.apply(Command::Move(moves));
-    let hold = desk.bundle().hold.unwrap();
+    fixture.apply(Command::Move(moves));
+    let hold = fixture.bundle().hold.unwrap();
     assert_eq!(hold.kind, HoldKind::Guard);
     assert_eq!(hold.objects, ["ConfigMap shop/web"]);
     assert_eq!(
         hold.message,
-        "the deletion guard holds it: 1 object would go, all that it has there; look at it, \
-         then run `drover rollout approve main/web --deletions`"
+        "held by the deletion guard: 1 object would be deleted, which is everything the bundle has in this \
+             cluster; review it, then run `drover rollout approve main/web --deletions`"
     );
 }
 
 #[test]
-fn a_gone_declaration_a_clone_and_a_revocation_hold_the_cluster() {
-    let kind = |desk: &Desk| clusters(&desk.fleet, desk, &[], &[]).remove(0).hold.map(|one| one.kind);
-    let mut desk = Desk::new();
-    desk.apply(publish::declare(&desk.fleet, "main", &BTreeMap::new()).unwrap());
-    assert_eq!(kind(&desk), Some(HoldKind::DeclarationRemoved));
-    desk.apply(Command::Quarantine { cluster: "a".into(), reason: Quarantine::DuplicateIdentity, incarnation: 0 });
-    assert_eq!(kind(&desk), Some(HoldKind::DuplicateIdentity));
-    desk.fleet.clusters.get_mut("a").unwrap().revoked = true;
-    assert_eq!(kind(&desk), Some(HoldKind::Revoked));
+fn undeclared_quarantined_and_revoked_clusters_are_held() {
+    let kind = |fixture: &Fixture| clusters(&fixture.fleet, fixture, &[], &[]).remove(0).hold.map(|one| one.kind);
+    let mut fixture = Fixture::new();
+    fixture.apply(publish::declare(&fixture.fleet, "main", &BTreeMap::new()).unwrap());
+    assert_eq!(kind(&fixture), Some(HoldKind::DeclarationRemoved));
+    fixture.apply(Command::Quarantine { cluster: "a".into(), reason: Quarantine::DuplicateIdentity, incarnation: 0 });
+    assert_eq!(kind(&fixture), Some(HoldKind::DuplicateIdentity));
+    fixture.fleet.clusters.get_mut("a").unwrap().revoked = true;
+    assert_eq!(kind(&fixture), Some(HoldKind::Revoked));
 }
 
 #[test]
-fn a_spoke_that_is_too_old_says_so() {
-    let mut desk = Desk::new();
-    desk.connections.get_mut("a").unwrap().nack = Some("spoke too old: binding 2".into());
-    assert!(desk.hold().starts_with("spokeTooOld"));
+fn too_old_nack_gives_a_spoke_too_old_hold() {
+    let mut fixture = Fixture::new();
+    fixture.connections.get_mut("a").unwrap().nack = Some("spoke too old: binding 2".into());
+    assert!(fixture.hold().starts_with("spokeTooOld"));
 }
 
 #[test]
-fn a_goal_that_needs_a_newer_spoke_names_the_next_step() {
-    let mut desk = Desk::new();
-    desk.publish("c2", Some("new feature"));
-    assert!(desk.hold().contains("finish upgrading the hub replicas"), "{}", desk.hold());
-    desk.apply(Command::Level(crate::state::SPOKE_RULES_LEVEL));
-    let hold = desk.hold();
+fn goal_needing_a_newer_spoke_names_the_next_step() {
+    let mut fixture = Fixture::new();
+    fixture.publish("c2", Some("new feature"));
+    assert!(fixture.hold().contains("finish upgrading the hub replicas"), "{}", fixture.hold());
+    fixture.apply(Command::Level(crate::state::SPOKE_RULES_LEVEL));
+    let hold = fixture.hold();
     assert!(hold.starts_with("spokeTooOld") && hold.contains("version 2: the spoke supports version 1"), "{hold}");
 }
 
 #[test]
-fn the_age_is_that_of_what_is_shown() {
-    let mut desk = Desk::new();
-    desk.since.insert("main/web".into(), 3_000);
-    assert_eq!(desk.bundle().since_unix_millis, None, "nothing was said of it yet");
-    desk.see("v1", Sync::Applied, Health::Healthy, None);
-    assert_eq!(desk.bundle().since_unix_millis, Some(3_000), "not what the last report says");
-    desk.connect(false);
-    assert_eq!(desk.bundle().since_unix_millis, Some(7_000), "Unknown since it was heard last");
-    desk.connect(true);
-    assert_eq!(desk.bundle().since_unix_millis, Some(3_000), "back, and as it was");
+fn age_matches_the_displayed_status() {
+    let mut fixture = Fixture::new();
+    fixture.since.insert("main/web".into(), 3_000);
+    assert_eq!(fixture.bundle().since_unix_millis, None, "no report yet");
+    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    assert_eq!(fixture.bundle().since_unix_millis, Some(3_000), "not the time in the last report");
+    fixture.connect(false);
+    assert_eq!(fixture.bundle().since_unix_millis, Some(7_000), "Unknown since the last message");
+    fixture.connect(true);
+    assert_eq!(fixture.bundle().since_unix_millis, Some(3_000), "reconnected with the same status");
 }
 
 #[test]
-fn what_the_spoke_before_said_is_not_shown_of_the_one_that_takes_its_name() {
-    let mut desk = Desk::new();
-    desk.since.insert("main/web".into(), 3_000);
-    desk.see("v1", Sync::Waiting, Health::Progressing, Some("waits for bundle main/db (healthy)"));
-    let (request, who, why) = ("r".into(), "w".into(), String::new());
-    let act = Act { request, who, why, deed: Deed::ReplaceCluster("a".into()) };
-    let commands = vec![Command::Operator(act)];
-    desk.fleet.apply(&Entry { parent: desk.fleet.revision, at_unix_millis: 6_000, commands }).unwrap();
-    let shown = desk.bundle();
+fn replaced_cluster_does_not_show_old_reports() {
+    let mut fixture = Fixture::new();
+    fixture.since.insert("main/web".into(), 3_000);
+    fixture.see("v1", Sync::Waiting, Health::Progressing, Some("waits for bundle main/db (healthy)"));
+    let (request, actor, reason) = ("r".into(), "w".into(), String::new());
+    let operator_request = Act { request, who: actor, why: reason, deed: Deed::ReplaceCluster("a".into()) };
+    let commands = vec![Command::Operator(operator_request)];
+    fixture.fleet.apply(&Entry { parent: fixture.fleet.revision, at_unix_millis: 6_000, commands }).unwrap();
+    let shown = fixture.bundle();
     assert_eq!((shown.sync, shown.since_unix_millis, shown.report), (Sync::Pending, None, None));
-    assert!(desk.hold().starts_with("offline 6000 it has not joined yet"), "{}", desk.hold());
+    assert!(fixture.hold().starts_with("offline 6000 the cluster has not joined yet"), "{}", fixture.hold());
 }
 
-/// Applied, healthy and held of the only bundle.
-fn summary(desk: &Desk) -> (u64, u64, u64) {
-    let all = bundles(&desk.fleet, desk);
+/// The applied, healthy and held counts of the only bundle.
+fn summary(fixture: &Fixture) -> (u64, u64, u64) {
+    let all = bundles(&fixture.fleet, fixture);
     (all[0].applied, all[0].healthy, all[0].held)
 }
 
 #[test]
-fn a_summary_counts_clusters() {
-    let mut desk = Desk::new();
-    assert_eq!(summary(&desk), (0, 0, 0));
-    desk.see("v1", Sync::Applied, Health::Healthy, None);
-    let all = bundles(&desk.fleet, &desk);
+fn summary_counts_clusters() {
+    let mut fixture = Fixture::new();
+    assert_eq!(summary(&fixture), (0, 0, 0));
+    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    let all = bundles(&fixture.fleet, &fixture);
     assert_eq!((all[0].clusters, all[0].current, all[0].applied, all[0].healthy), (1, 1, 1, 1));
 }
 
 #[test]
-fn a_summary_counts_no_silent_cluster_as_healthy() {
-    let mut desk = Desk::new();
-    desk.see("v1", Sync::Applied, Health::Healthy, None);
-    desk.connect(false);
-    assert_eq!(summary(&desk), (1, 0, 1));
-    desk.connections.clear();
-    assert_eq!(summary(&desk), (1, 0, 1));
+fn summary_does_not_count_disconnected_clusters_as_healthy() {
+    let mut fixture = Fixture::new();
+    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    fixture.connect(false);
+    assert_eq!(summary(&fixture), (1, 0, 1));
+    fixture.connections.clear();
+    assert_eq!(summary(&fixture), (1, 0, 1));
 }
 
 #[test]
-fn a_summary_counts_a_cluster_as_held_where_it_has_a_hold() {
-    let mut desk = Desk::new();
-    desk.see("v1", Sync::Applied, Health::Healthy, None);
-    assert_eq!(summary(&desk).2, 0);
-    desk.defect(None);
-    assert_eq!(summary(&desk).2, 1, "a defect");
-    desk.see("v1", Sync::Applied, Health::Degraded, None);
-    assert_eq!(summary(&desk).2, 1, "a defect, and not healthy");
-    desk.defects.clear();
-    assert_eq!(summary(&desk).2, 0);
-    desk.see("v1", Sync::Waiting, Health::Progressing, Some("waits for bundle main/db (healthy)"));
-    assert_eq!(summary(&desk).2, 1, "a dependency");
-    desk.see("v1", Sync::Applied, Health::Healthy, None);
-    desk.publish("c2", None);
-    assert_eq!(summary(&desk).2, 0, "on its way out");
+fn summary_counts_every_kind_of_hold() {
+    let mut fixture = Fixture::new();
+    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    assert_eq!(summary(&fixture).2, 0);
+    fixture.defect(None);
+    assert_eq!(summary(&fixture).2, 1, "a defect");
+    fixture.see("v1", Sync::Applied, Health::Degraded, None);
+    assert_eq!(summary(&fixture).2, 1, "a defect, and not healthy");
+    fixture.defects.clear();
+    assert_eq!(summary(&fixture).2, 0);
+    fixture.see("v1", Sync::Waiting, Health::Progressing, Some("waits for bundle main/db (healthy)"));
+    assert_eq!(summary(&fixture).2, 1, "a dependency");
+    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    fixture.publish("c2", None);
+    assert_eq!(summary(&fixture).2, 0, "being removed");
     let held = vec![(1, crate::state::command::Bits([0].into()))];
     let moves = crate::state::command::BundleMoves { bundle: "main/web".into(), held, ..Default::default() };
-    desk.apply(Command::Move(moves));
-    assert_eq!(summary(&desk).2, 1, "the guard");
+    fixture.apply(Command::Move(moves));
+    assert_eq!(summary(&fixture).2, 1, "the guard");
 }
 
-impl Desk {
-    fn act(&mut self, deed: Deed) {
+impl Fixture {
+    fn act(&mut self, action: Deed) {
         let request = format!("r{}", self.fleet.requests.len());
-        self.apply(Command::Operator(Act { request, who: "ada".into(), why: "an audit".into(), deed }));
+        self.apply(Command::Operator(Act { request, who: "ada".into(), why: "an audit".into(), deed: action }));
     }
 
     fn suspensions(&self) -> Vec<String> {
@@ -362,44 +363,55 @@ impl Desk {
 }
 
 #[test]
-fn a_suspension_says_until_when_by_whom_where_and_how_it_ends() {
-    let mut desk = Desk::new();
-    desk.see("v1", Sync::Applied, Health::Healthy, None);
-    desk.act(Deed::Suspend { cluster: "a".into(), bundle: Some("main/web".into()), span_millis: 3_600_000 });
-    let words = "suspended until 1970-01-01T01:00:05Z by ada: an audit; `drover resume a main/web` ends it";
-    let unheard = format!("{words} (its spoke has not said yet that it has heard of it; until then it corrects drift)");
-    assert_eq!((desk.hold(), desk.suspensions()), ("none".into(), vec![unheard.clone()]));
-    assert!(desk.bundle().suspended);
-    desk.publish("c2", Some("v2"));
-    assert_eq!(desk.hold(), format!("suspended 5000 {unheard}"));
-    // Made at the cluster as well, in the spoke's own words.
-    desk.see("v1", Sync::Applied, Health::Healthy, Some("is suspended until 1970-01-01T02:00:00Z by root: night"));
-    let here =
-        "suspended at the cluster until 1970-01-01T02:00:00Z by root: night; `drover-spoke resume` there ends it";
-    assert_eq!(desk.suspensions(), [words, here]);
-    desk.act(Deed::Resume { cluster: "a".into(), bundle: Some("main/web".into()) });
-    assert_eq!(desk.hold(), format!("suspended ? {here}"));
+fn suspension_shows_end_actor_origin_and_resume_command() {
+    let mut fixture = Fixture::new();
+    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    fixture.act(Deed::Suspend { cluster: "a".into(), bundle: Some("main/web".into()), span_millis: 3_600_000 });
+    let message = "suspended until 1970-01-01T01:00:05Z by ada: an audit; run `drover resume a main/web` to end it";
+    let unconfirmed = format!("{message} (not yet confirmed by the spoke, which corrects drift until then)");
+    assert_eq!((fixture.hold(), fixture.suspensions()), ("none".into(), vec![unconfirmed.clone()]));
+    assert!(fixture.bundle().suspended);
+    fixture.publish("c2", Some("v2"));
+    assert_eq!(fixture.hold(), format!("suspended 5000 {unconfirmed}"));
+    // The bundle is also suspended in the cluster, as reported by the spoke.
+    fixture.see("v1", Sync::Applied, Health::Healthy, Some("is suspended until 1970-01-01T02:00:00Z by root: night"));
+    let local = "suspended in the cluster until 1970-01-01T02:00:00Z by root: night; run `drover-spoke resume` there \
+             to end it";
+    assert_eq!(fixture.suspensions(), [message, local]);
+    fixture.act(Deed::Resume { cluster: "a".into(), bundle: Some("main/web".into()) });
+    assert_eq!(fixture.hold(), format!("suspended ? {local}"));
 }
 
 #[test]
-fn a_spoke_that_is_too_old_to_heed_a_suspension_is_told_of() {
-    let mut desk = Desk::new();
-    desk.see("v1", Sync::Applied, Health::Healthy, None);
-    desk.act(Deed::Suspend { cluster: "a".into(), bundle: None, span_millis: 3_600_000 });
-    desk.connections.get_mut("a").unwrap().ignores_suspensions = true;
-    assert!(!desk.bundle().suspended);
-    assert!(desk.suspensions()[0].contains("by ada, with the whole cluster: an audit; `drover resume a` ends it (its"));
-    let cluster = clusters(&desk.fleet, &desk, &[], &[]).remove(0);
+fn suspension_notes_a_spoke_that_is_too_old() {
+    let mut fixture = Fixture::new();
+    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    fixture.act(Deed::Suspend { cluster: "a".into(), bundle: None, span_millis: 3_600_000 });
+    fixture.connections.get_mut("a").unwrap().ignores_suspensions = true;
+    assert!(!fixture.bundle().suspended);
+    assert!(
+        fixture.suspensions()[0]
+            .contains("by ada (whole cluster): an audit; run `drover resume a` to end it (the spoke is too old")
+    );
+    let cluster = clusters(&fixture.fleet, &fixture, &[], &[]).remove(0);
     assert_eq!(cluster.hold.map(|hold| hold.kind), Some(HoldKind::Suspended));
 }
 
 #[test]
-fn a_cluster_that_leaves_says_so_and_what_it_waits_for() {
-    let mut desk = Desk::new();
-    desk.apply(publish::declare(&desk.fleet, "main", &BTreeMap::new()).unwrap());
-    desk.act(Deed::Leave { cluster: "a".into(), deletes_objects: false });
-    assert!(desk.hold().starts_with("leaving 5000 it leaves the fleet: our marks are taken off"), "{}", desk.hold());
-    assert_eq!(desk.bundle().sync, Sync::Removing);
-    desk.connect(false);
-    assert!(desk.hold().contains("its spoke is not connected: it leaves once that is back"), "{}", desk.hold());
+fn removal_hold_shows_what_it_waits_for() {
+    let mut fixture = Fixture::new();
+    fixture.apply(publish::declare(&fixture.fleet, "main", &BTreeMap::new()).unwrap());
+    fixture.act(Deed::Leave { cluster: "a".into(), deletes_objects: false });
+    assert!(
+        fixture.hold().starts_with("leaving 5000 the cluster is being removed: its objects stay"),
+        "{}",
+        fixture.hold()
+    );
+    assert_eq!(fixture.bundle().sync, Sync::Removing);
+    fixture.connect(false);
+    assert!(
+        fixture.hold().contains("the spoke is not connected, so this waits until it reconnects"),
+        "{}",
+        fixture.hold()
+    );
 }

@@ -1,4 +1,7 @@
-//! Who may attach: what a Hello presents against what Fleet knows.
+//! Decides whether a spoke may open a session, by checking its Hello against `Fleet`.
+//!
+//! **Invariant:** a report counts only in the cluster's latest session, whichever replica forwards it and whatever the
+//! clocks say.
 
 use proto_model::delta::{Hello, Refusal};
 use proto_model::variant::BASELINE_APPLY_RULES;
@@ -7,25 +10,23 @@ use proto_model::{Digest, Fence};
 use crate::state::command::{Command, Quarantine};
 use crate::state::{Cluster, Fleet, SPOKE_RULES_LEVEL, SessionId};
 
-/// Knows again what this hub said itself, and nothing that a spoke made up.
+/// Verifies the fences and session tokens that this hub issued.
 pub trait Vouch {
-    /// Whether this hub gave a cluster this fence.
+    /// Whether this hub issued this fence to this cluster.
     fn knows_fence(&self, cluster: &str, fence: &Fence, mac: &[u8]) -> bool;
-    /// The counter of a session token that this hub gave to this cluster.
+    /// The session number in a token, if this hub issued it to this cluster.
     fn read_session(&self, cluster: &str, incarnation: u64, token: &[u8]) -> Option<u64>;
 }
 
-/// A session that may be opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Admitted {
-    /// Which.
     pub session: SessionId,
-    /// The counter of the session whose token the spoke presents; 0: none.
+    /// The session whose token the spoke presented, or 0.
     pub presented: u64,
 }
 
 impl Admitted {
-    /// What brings it into the log.
+    /// The command that records the session.
     #[must_use]
     pub fn attach(&self, fleet: &Fleet, cluster: &str, hello: &Hello) -> Command {
         Command::Attach {
@@ -52,36 +53,31 @@ pub fn spoke_rules(fleet: &Fleet, cluster: &str, session: SessionId, reported: u
     })
 }
 
-/// What brings a quarantine into the log.
 #[must_use]
 pub fn quarantine(fleet: &Fleet, known: &Cluster, cluster: &str, reason: Quarantine) -> Command {
     Command::Quarantine { cluster: cluster.to_owned(), reason, incarnation: said(fleet, known.incarnation) }
 }
 
-/// Replicas of a version before cannot read an entry that says it.
+/// Replicas below level 2 cannot decode an entry that includes the incarnation.
 fn said(fleet: &Fleet, incarnation: u64) -> u64 {
     if fleet.level >= 2 { incarnation } else { 0 }
 }
 
-/// Why a Hello is not admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denied {
-    /// The session ends with this.
     Refused(Refusal),
-    /// The identity must not be served until an operator replaced it.
+    /// The identity must not be served until an operator replaces it.
     Quarantined(Quarantine),
-    /// The spoke was told more than this replica knows of: where it leads, the hub's directory is older than the fleet.
+    /// The spoke has newer state than this replica. If this replica is the leader, the hub's data directory is out of
+    /// date.
     Ahead,
 }
 
-/// Whether a certificate's holder is served at all. Asked at Hello, at each change of Fleet and at
-/// each renewal: the TLS verifier is skipped where a session is resumed.
-///
-/// # Errors
-/// Why not.
+/// Checks that the holder of a certificate may be served. Runs at Hello, on every change of `Fleet` and at each
+/// renewal, because a resumed TLS session skips the certificate verifier.
 pub fn standing<'a>(fleet: &'a Fleet, cluster: &str, key: Digest) -> Result<&'a Cluster, Refusal> {
     let known = fleet.clusters.get(cluster).ok_or(Refusal::Removed)?;
-    // After a replacement nobody holds the name until the next one joins.
+    // After a replacement no key is valid until the new cluster enrolls.
     if known.revoked || known.key != Some(key) {
         return Err(Refusal::Revoked);
     }
@@ -91,11 +87,8 @@ pub fn standing<'a>(fleet: &'a Fleet, cluster: &str, key: Digest) -> Result<&'a 
     }
 }
 
-/// Whether a Hello may open a session, and which. `confirmed` is the last session in which the spoke spoke after its
-/// Welcome, as far as this replica remembers: it speaks once the token lies durably with it.
-///
-/// # Errors
-/// Why not.
+/// Checks a Hello and picks its session number. `confirmed` is the last session in which this replica saw the spoke
+/// send a message after the Welcome, which it does only once it has stored the token durably.
 pub fn admit(
     fleet: &Fleet,
     known: &Cluster,
@@ -122,15 +115,15 @@ pub fn admit(
     let presented = if hello.session_token.is_empty() {
         0
     } else {
-        // A token of an incarnation before this one, or of nobody's, is worth none.
+        // A forged token, or one from an earlier incarnation, counts as no token.
         mac.read_session(cluster, known.incarnation, &hello.session_token).unwrap_or(0)
     };
-    // A hub that was recovered has forgotten sessions: until it has heard what the spoke holds, a later one is no riddle.
+    // A recovered hub has forgotten sessions, so a newer token is expected until the cluster has resynchronized.
     if presented > known.session && fleet.is_counted(known) {
         return Err(Denied::Ahead);
     }
-    // Any number of Welcomes may have been lost on their way. A token is too old once the spoke has
-    // shown a newer one, now or in a session before.
+    // Any number of Welcomes may have been lost. A token is too old only once the spoke has presented or confirmed a
+    // newer one.
     if presented >= known.presented.max(confirmed) {
         let number = known.session.max(presented) + 1;
         Ok(Admitted { session: SessionId { incarnation: known.incarnation, number }, presented })
@@ -139,7 +132,7 @@ pub fn admit(
     }
 }
 
-/// What a quarantine tells the spoke.
+/// The refusal that a quarantined spoke receives.
 #[must_use]
 pub fn refusal(reason: Quarantine) -> Refusal {
     match reason {
@@ -159,7 +152,7 @@ mod tests {
 
     const HUB: &str = "ab12";
 
-    /// It writes down what it vouches for.
+    /// Uses the plain input as its MAC.
     struct Said;
 
     impl Said {
@@ -238,30 +231,30 @@ mod tests {
     const DUPLICATE: Result<u64, Denied> = Err(Denied::Quarantined(Quarantine::DuplicateIdentity));
 
     #[test]
-    fn the_current_token_takes_over_and_an_older_one_is_a_duplicate() {
+    fn admits_the_current_token_and_quarantines_an_older_one() {
         assert_eq!(admitted(0, None, 0), Ok(0));
         assert_eq!(admitted(5, Some(5), 5), Ok(5));
         assert_eq!(admitted(5, Some(4), 5), DUPLICATE);
         assert_eq!(admitted(5, Some(3), 0), DUPLICATE);
         assert_eq!(admitted(5, None, 5), DUPLICATE);
-        // From a forged token nothing can be told.
+        // A forged token counts as no token.
         let mut forged = hello(Some(5));
         forged.session_token[0] ^= 1;
         assert_eq!(admit(&Fleet::new(HUB), &cluster(5), &forged, 5), DUPLICATE);
     }
 
     #[test]
-    fn a_welcome_that_was_lost_makes_no_duplicate() {
+    fn lost_welcome_is_not_a_duplicate_identity() {
         assert_eq!(admitted(5, Some(4), 4), Ok(4));
         assert_eq!(admitted(1, None, 0), Ok(0));
-        // Nor do several, one after another; what was shown before a restart is known from the log.
+        // The same for several lost Welcomes. After a restart, the last presented token is known from the log.
         let lost = Cluster { presented: 2, ..cluster(5) };
         let with = |token| admit(&Fleet::new(HUB), &lost, &hello(Some(token)), 0);
         assert_eq!((with(2), with(1)), (Ok(2), DUPLICATE));
     }
 
     #[test]
-    fn a_hub_that_lost_what_it_said_quarantines_nobody() {
+    fn outdated_hub_does_not_quarantine() {
         assert_eq!(admitted(5, Some(6), 0), Err(Denied::Ahead));
         let fence = Fence { hub_id: HUB.into(), epoch: 1, incarnation: 1, generation: 4 };
         let mut ahead = hello(Some(5));
@@ -272,28 +265,28 @@ mod tests {
     }
 
     #[test]
-    fn a_hub_that_was_recovered_takes_back_who_is_ahead_of_it() {
+    fn recovered_hub_admits_a_spoke_that_is_ahead() {
         let fleet = Fleet::new(HUB).recovered(1_700_000_000_000);
         let fence = Fence { hub_id: HUB.into(), epoch: 1, incarnation: 1, generation: 9 };
         let mut ahead = hello(Some(8));
         ahead.fence_mac = Said::fence("a", &fence);
         ahead.fence = fence;
         assert_eq!(admit(&fleet, &cluster(5), &ahead, 5), Ok(8));
-        // Once it has said what it holds, being ahead is one again.
-        let counted = Cluster { counted_in: fleet.epoch, ..cluster(5) };
-        assert_eq!(admit(&fleet, &counted, &ahead, 5), Err(Denied::Ahead));
+        // After the resync, a newer token is refused again.
+        let resynced = Cluster { counted_in: fleet.epoch, ..cluster(5) };
+        assert_eq!(admit(&fleet, &resynced, &ahead, 5), Err(Denied::Ahead));
     }
 
     #[test]
-    fn after_a_replacement_the_first_session_needs_no_token() {
+    fn first_session_after_a_replacement_needs_no_token() {
         let replaced = Cluster { incarnation: 2, ..cluster(0) };
         assert_eq!(admit(&Fleet::new(HUB), &replaced, &hello(None), 0), Ok(0));
-        // Even with a token of the incarnation before.
+        // A token of the previous incarnation is ignored.
         assert_eq!(admit(&Fleet::new(HUB), &replaced, &hello(Some(5)), 0), Ok(0));
     }
 
     #[test]
-    fn a_forged_fence_and_another_cluster_are_quarantined() {
+    fn quarantines_a_forged_fence_and_a_different_cluster() {
         let fence = Fence { hub_id: HUB.into(), epoch: 1, incarnation: 1, generation: 3 };
         let mut known = hello(Some(5));
         known.fence_mac = Said::fence("a", &fence);
@@ -310,14 +303,14 @@ mod tests {
         let other = Err(Denied::Quarantined(Quarantine::OtherCluster));
         assert_eq!(admit(&Fleet::new(HUB), &cluster(5), &moved, 5), other);
 
-        let mut strange = known;
-        strange.fence.hub_id = "cd34".into();
+        let mut other_hub = known;
+        other_hub.fence.hub_id = "cd34".into();
         let refused = Err(Denied::Refused(Refusal::ForeignFence));
-        assert_eq!(admit(&Fleet::new(HUB), &cluster(5), &strange, 5), refused);
+        assert_eq!(admit(&Fleet::new(HUB), &cluster(5), &other_hub, 5), refused);
     }
 
     #[test]
-    fn standing_ends_with_the_key() {
+    fn refuses_removed_replaced_revoked_and_quarantined_clusters() {
         let mut fleet = Fleet::new(HUB);
         let key = Digest::of(b"key");
         assert_eq!(standing(&fleet, "a", key).err(), Some(Refusal::Removed));

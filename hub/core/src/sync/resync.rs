@@ -1,5 +1,4 @@
-//! What a spoke says that it holds, against what a hub knows that came back from an older state: commands that make it
-//! what the cluster is assigned.
+//! Compares a spoke's assignments with those of a recovered hub, and builds the commands that make the hub adopt them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,53 +11,48 @@ use crate::planner::guard::Identities;
 use crate::state::Fleet;
 use crate::state::command::{Counted, Pair, Recounted};
 
-/// Bundles in one command, so that it stays below the limit of an entry.
+/// Keeps each command below the size limit of an entry.
 const BUNDLES_PER_COMMAND: usize = 100;
 const _: () = assert!(BUNDLES_PER_COMMAND * 512 < limits::ENTRY_BYTES_MAX);
 
-/// What the hub has of bodies.
+/// Read access to the body store.
 pub trait Bodies {
-    /// A table of variables.
     fn variables(&self, digest: &Digest) -> Option<Arc<Variables>>;
-    /// Whether a variant is there with all its objects.
+    /// Whether a variant and all its objects are stored.
     fn has_variant(&self, digest: &Digest) -> bool;
-    /// The identities in a body that was made of what spokes told.
+    /// An object list that spokes reported for a lost variant.
     fn told(&self, digest: &Digest) -> Option<Arc<Identities>>;
 }
 
-/// Whose word it is.
+/// The spoke that is resynchronizing.
 #[derive(Clone, Copy, Debug)]
 pub struct Spoke<'a> {
-    /// Name of its cluster.
     pub cluster: &'a str,
-    /// The session's counter.
     pub session: u64,
-    /// The generation that it came with.
+    /// The generation in its Hello.
     pub generation: u64,
 }
 
-/// What is not as the hub knows it.
 #[derive(Debug)]
 pub struct Difference {
-    /// Commands for the log, in their order; one at least, since what is as it was is said, too.
+    /// In log order. There is always at least one, because an unchanged cluster must be marked as resynchronized too.
     pub commands: Vec<Recounted>,
-    /// Tables of variables that they name, encoded.
+    /// Encoded variable tables that the commands refer to.
     pub variables: Vec<Vec<u8>>,
-    /// Identities that they name, encoded, of variants that are lost.
+    /// Encoded object lists of lost variants that the commands refer to.
     pub identities: Vec<Vec<u8>>,
 }
 
-/// Compares what a spoke holds of each of its bundles with what its cluster is assigned.
 #[must_use]
-pub fn compare(fleet: &Fleet, spoke: Spoke<'_>, told: Vec<Recount>, bodies: &impl Bodies) -> Difference {
+pub fn compare(fleet: &Fleet, spoke: Spoke<'_>, reported: Vec<Recount>, bodies: &impl Bodies) -> Difference {
     let known = fleet.clusters.get(spoke.cluster);
-    // Where a table is missing all is taken from the spoke.
+    // If a variable table is missing, adopt every assignment from the spoke.
     let entries = known.and_then(|known| fleet.entries(known, |digest| bodies.variables(digest))).unwrap_or_default();
-    let names: BTreeSet<&str> = told.iter().map(|one| &*one.bundle).collect();
+    let names: BTreeSet<&str> = reported.iter().map(|one| &*one.bundle).collect();
     let here = known.map(|known| fleet.bundles_in(known)).unwrap_or_default();
     let gone = here.into_iter().filter(|name| !names.contains(name)).map(str::to_owned).collect();
     let (mut held, mut tables, mut lists) = (Vec::new(), Vec::new(), Vec::new());
-    for Recount { bundle, entry, objects, orphans } in told {
+    for Recount { bundle, entry, objects, orphans } in reported {
         let is_lost = matches!(&entry, Entry::Run(run) if !bodies.has_variant(&run.variant));
         if !is_lost && entries.get(&bundle).is_some_and(|known| known.digest() == entry.digest()) {
             continue;
@@ -68,7 +62,7 @@ pub fn compare(fleet: &Fleet, spoke: Spoke<'_>, told: Vec<Recount>, bodies: &imp
             Entry::Run(run) => {
                 let pair = Pair { variant: run.variant, variables: add(&mut tables, run.variables.encode()) };
                 let mut all = Identities { objects, orphans };
-                if let Some(before) = fleet.lost.get(&pair).and_then(|told| bodies.told(told.as_ref()?)) {
+                if let Some(before) = fleet.lost.get(&pair).and_then(|reported| bodies.told(reported.as_ref()?)) {
                     all.join(&before);
                 }
                 let objects = is_lost.then(|| add(&mut lists, all.encode()));
@@ -107,13 +101,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_bundles_go_in_parts_of_which_the_last_one_ends_it() {
+    fn splits_many_bundles_and_marks_the_last_command() {
         let one = |n| Counted { bundle: format!("main/b{n}"), run: None, permit: Permit::default(), objects: None };
         let spoke = Spoke { cluster: "a", session: 3, generation: 7 };
         let all = commands((0..250).map(one).collect(), vec!["main/gone".into()], spoke);
         let sizes: Vec<(usize, usize, bool)> =
             all.iter().map(|part| (part.held.len(), part.gone.len(), part.is_last)).collect();
         assert_eq!(sizes, [(100, 1, false), (100, 0, false), (50, 0, true)]);
-        assert_eq!(commands(Vec::new(), Vec::new(), spoke).len(), 1, "what is as it was is said, too");
+        assert_eq!(commands(Vec::new(), Vec::new(), spoke).len(), 1, "an unchanged cluster still needs a command");
     }
 }

@@ -1,9 +1,8 @@
-//! The hub's side of one spoke's stream: what the spoke holds, what it should hold, and what to
-//! send next.
+//! The hub's side of one spoke's stream: tracks the spoke's assignments and decides what to send next.
 //!
-//! Nothing is queued but references: the shell asks for the next item when the transport takes it,
-//! and looks its bytes up then, shared with every stream that needs the same. One delta is under
-//! way at a time; what changes meanwhile is folded into the next.
+//! **Invariant:** a slow spoke costs a bounded amount of memory. The session queues only digests; the server looks up
+//! the shared bytes when the transport is ready. One delta is in flight at a time, and later changes are merged into
+//! the next.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -16,20 +15,19 @@ use proto_model::{Digest, Fence, Report, Variables, limits, suspend};
 use crate::planner::facts::Shelf;
 use crate::state::{Bundle, Cluster, Fleet, Suspensions};
 
-/// What a cluster must hold, as its stream sees it.
+/// The assignments that a spoke should have.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Target {
-    /// The fence of the present assignments.
     pub fence: Fence,
-    /// The assignments, by full bundle name.
+    /// By full bundle name.
     pub entries: Arc<BTreeMap<String, Entry>>,
-    /// Variants that the cluster is assigned because its spoke said that it has them: it gets none of them, since they
-    /// may be another cluster's.
+    /// Variants that are assigned only because the spoke reported them in a resync. They are never sent to it, because
+    /// they may belong to another cluster.
     pub claimed: BTreeSet<Digest>,
 }
 
 impl Target {
-    /// What a cluster must hold now; `None` while a table of variables is missing.
+    /// `None` while a variable table is missing.
     #[must_use]
     pub fn of(fleet: &Fleet, known: &Cluster, variables: impl Fn(&Digest) -> Option<Arc<Variables>>) -> Option<Self> {
         let entries = Arc::new(fleet.entries(known, variables)?);
@@ -39,14 +37,13 @@ impl Target {
         Some(Self { fence: fleet.fence(known), entries, claimed })
     }
 
-    /// The root of the assignments.
+    /// The root digest of the assignments.
     #[must_use]
     pub fn root(&self) -> Digest {
         assign::root(&self.entries.iter().map(|(name, one)| (name.clone(), one.digest())).collect())
     }
 }
 
-/// What a stream needs to know of variants.
 pub trait Variants {
     /// The objects of a variant, each with a key that is the same for all versions of one object.
     fn objects(&self, variant: &Digest) -> Option<Arc<Vec<(Digest, String)>>>;
@@ -58,70 +55,59 @@ impl Variants for Shelf {
     }
 }
 
-/// Something to send.
+/// A message to send to the spoke.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Item {
-    /// First answer to a Hello.
+    /// The reply to a Hello.
     Welcome {
-        /// Whether the spoke must list what it holds.
+        /// Whether the spoke must list the digests of its assignments.
         want_holding: bool,
-        /// Whether the spoke must tell all its reports.
+        /// Whether the spoke must resend all its reports.
         want_reports: bool,
-        /// Whether it must say of each bundle what it holds, before the list.
+        /// Whether the spoke must first send each assignment in full, for a resync.
         want_recount: bool,
     },
-    /// The head of a delta; the shell adds the MAC over its fence.
+    /// The header of a delta. The server adds the MAC over its fence.
     Delta(Delta),
-    /// A variant, as the difference to `base` where the spoke holds one.
-    Variant {
-        /// Which.
-        digest: Digest,
-        /// What the spoke holds.
-        base: Option<Digest>,
-    },
-    /// A body, as the difference to `base` where the spoke holds one.
-    Body {
-        /// Which.
-        digest: Digest,
-        /// What the spoke holds.
-        base: Option<Digest>,
-    },
-    /// What is suspended in the cluster; the shell says how much is left of it ([`told`]).
+    /// A variant, encoded as a diff against `base` if the spoke has one.
+    Variant { digest: Digest, base: Option<Digest> },
+    /// An object body, encoded as a diff against `base` if the spoke has one.
+    Body { digest: Digest, base: Option<Digest> },
+    /// The cluster's suspensions. The server adds the remaining durations ([`remaining_suspensions`]).
     Suspensions(Suspensions),
-    /// The session ends with this.
+    /// Ends the session.
     Refused(Refusal),
 }
 
-/// Suspensions as a spoke is told of them, by the wall clock of the log or a later time. No clock that was set back makes
-/// one longer than it was meant to be.
+/// Converts suspensions to remaining durations for a spoke. A clock that was set back never extends one beyond its
+/// original duration.
 #[must_use]
 pub fn told(all: &Suspensions, now_unix_millis: u64) -> suspend::Suspensions {
-    let told = all.iter().map(|(scope, one)| {
+    let remaining = all.iter().map(|(scope, one)| {
         let left_millis = one.until_unix_millis.saturating_sub(now_unix_millis.max(one.at_unix_millis));
         let (reason, by) = (one.why.clone(), one.who.clone());
         (scope.clone(), suspend::Suspension { id: one.id, left_millis, reason, by })
     });
-    told.filter(|(_, one)| one.left_millis > 0).collect()
+    remaining.filter(|(_, one)| one.left_millis > 0).collect()
 }
 
-/// What a message from the spoke means for the rest of the hub.
+/// The meaning of a spoke's message for the rest of the hub.
 #[derive(Clone, Debug, PartialEq)]
 pub enum News {
-    /// The spoke holds this generation durably.
+    /// The spoke has stored this generation durably.
     Acked(u64),
-    /// The spoke refused a generation, and why; it keeps what it had.
+    /// The spoke rejected this generation, with a reason, and keeps its previous assignments.
     Nacked(u64, String),
-    /// What the spoke holds of one bundle, where the hub lost it.
+    /// The spoke's assignment of one bundle, during a resync.
     Recount(Recount),
-    /// It has said of all bundles what it holds.
+    /// The spoke has sent all its assignments.
     Recounted,
-    /// A report.
     Report(Report),
     /// A certificate signing request, PEM.
     Renew(Vec<u8>),
-    /// The answer to an ask.
+    /// The response to a live diff request.
     Answer(Answer),
-    /// A message out of order: end the stream.
+    /// A protocol violation; the stream must be closed.
     Protocol(&'static str),
 }
 
@@ -131,12 +117,12 @@ struct UnderWay {
     root: Digest,
     held: BTreeMap<String, HeldEntry>,
     claimed: BTreeSet<Digest>,
-    /// Bundles whose variants and bodies were not sent yet, and the variant each replaces.
+    /// Variants that still have to be sent, each with the variant that it replaces.
     bundles: VecDeque<(Digest, Option<Digest>)>,
     sent: BTreeSet<Digest>,
-    /// What the spoke said that it lacks. A set: asking twice sends once.
+    /// Parts that the spoke requested. A set, so that a repeated request is answered once.
     needed: BTreeSet<(Part, Digest)>,
-    /// Bodies of the variants that the spoke must hold, once it has asked for any.
+    /// The bodies that the spoke may request, computed on its first request.
     may_have: Option<BTreeSet<Digest>>,
 }
 
@@ -147,30 +133,29 @@ enum Part {
 }
 
 impl UnderWay {
-    /// What a spoke asked for, whole. It may ask for what is assigned to its own cluster, and gets
-    /// nothing else, whatever digests it knows.
+    /// Answers a request with the full part, but only if it is assigned to the spoke's own cluster. Knowing a digest
+    /// grants no access.
     fn part(&mut self, (part, digest): (Part, Digest), variants: &impl Variants) -> Option<Item> {
         let own = self.held.values().filter_map(|one| one.variant);
         let own: BTreeSet<Digest> = own.filter(|variant| !self.claimed.contains(variant)).collect();
         match part {
             Part::Variant => own.contains(&digest).then_some(Item::Variant { digest, base: None }),
             Part::Body => {
-                let may_have = self.may_have.get_or_insert_with(|| {
+                let allowed = self.may_have.get_or_insert_with(|| {
                     let lists = own.iter().filter_map(|variant| variants.objects(variant));
                     lists.flat_map(|list| list.iter().map(|(body, _)| *body).collect::<Vec<_>>()).collect()
                 });
-                may_have.contains(&digest).then_some(Item::Body { digest, base: None })
+                allowed.contains(&digest).then_some(Item::Body { digest, base: None })
             }
         }
     }
 }
 
-/// The hub's side of one stream.
 #[derive(Debug)]
 pub struct Session {
-    /// `None`: the hub lost what the spoke was told, and asks for it.
+    /// `None` while the hub does not know the spoke's assignments and is resynchronizing.
     target: Option<Target>,
-    /// Whether what it said of that is in the log.
+    /// Whether the result of the resync is in the log.
     is_counted: bool,
     fence: Fence,
     held: Option<BTreeMap<String, HeldEntry>>,
@@ -178,22 +163,18 @@ pub struct Session {
     under_way: Option<UnderWay>,
     refused: Option<u64>,
     asked_again: Option<u64>,
-    /// Whether the spoke heeds suspensions.
     heeds: bool,
-    /// What the spoke was told is suspended; `None`: nobody knows.
+    /// The suspensions that the spoke has; `None` if unknown.
     told: Option<Suspensions>,
-    /// What it is to be told, before anything but the Welcome.
+    /// Suspensions to send before anything but the Welcome.
     to_tell: Option<Suspensions>,
 }
 
 impl Session {
-    /// Answers a Hello. `target` is `None` where the hub must first hear what the spoke holds; `level` is the digest of
-    /// the reports that this replica remembers.
-    ///
-    /// # Errors
-    /// Why the spoke must not be served. The shell has checked the certificate and the MAC before.
+    /// Answers a Hello whose certificate and MAC the server has verified. `target` is `None` if the spoke must
+    /// resynchronize first. `level` is the digest of the reports that this replica has cached.
     pub fn open(hello: &Hello, target: Option<Target>, level: Option<Digest>) -> Result<Self, Refusal> {
-        // Every released spoke can recount. Other features are checked per bundle, by the planner.
+        // Every released spoke can resynchronize. The planner checks other features per bundle.
         if target.is_none() && hello.recounts == 0 {
             return Err(Refusal::TooOld);
         }
@@ -232,19 +213,18 @@ impl Session {
         Ok(session)
     }
 
-    /// What the spoke said that it holds is in the log. Where the hub does not know it all the same, the cluster joined
-    /// again meanwhile: only another session asks for it once more.
+    /// Records that the resync is in the log. If there is still no target after that, the cluster has enrolled again,
+    /// and only a new session repeats the resync.
     pub fn counted(&mut self) {
         self.is_counted = true;
     }
 
-    /// Whether the spoke was asked for all that it holds, and the hub works that out.
     #[must_use]
     pub fn is_counting(&self) -> bool {
         self.target.is_none() && !self.is_counted
     }
 
-    /// The assignments changed.
+    /// Call this when the assignments change.
     pub fn retarget(&mut self, target: Target) {
         if self.target.as_ref() != Some(&target) {
             self.target = Some(target);
@@ -252,7 +232,7 @@ impl Session {
         }
     }
 
-    /// What is suspended in the cluster now. A spoke that is too old to heed it is not told.
+    /// Queues the cluster's suspensions if they changed and the spoke supports them.
     pub fn suspend(&mut self, all: &Suspensions) {
         if self.heeds && self.told.as_ref() != Some(all) {
             self.told = Some(all.clone());
@@ -260,10 +240,9 @@ impl Session {
         }
     }
 
-    /// Takes a message of the spoke.
     pub fn receive(&mut self, message: ToHub) -> Option<News> {
         match message {
-            ToHub::Hello(_) => Some(News::Protocol("a second Hello")),
+            ToHub::Hello(_) => Some(News::Protocol("second Hello in one session")),
             ToHub::Holding(entries) => {
                 if self.held.is_some() || self.under_way.is_some() {
                     return None;
@@ -272,17 +251,17 @@ impl Session {
                 self.advance();
                 self.target.is_none().then_some(News::Recounted)
             }
-            ToHub::Recount(_) if self.target.is_some() => Some(News::Protocol("a Recount that nobody asked for")),
+            ToHub::Recount(_) if self.target.is_some() => Some(News::Protocol("unrequested Recount message")),
             ToHub::Recount(recount) => Some(News::Recount(recount)),
             ToHub::Need { variants, bodies } => {
-                let Some(under_way) = &mut self.under_way else {
-                    return Some(News::Protocol("a Need without a delta"));
+                let Some(in_flight) = &mut self.under_way else {
+                    return Some(News::Protocol("Need message without a delta in flight"));
                 };
                 let variants = variants.into_iter().map(|digest| (Part::Variant, digest));
                 let bodies = bodies.into_iter().map(|digest| (Part::Body, digest));
-                under_way.needed.extend(variants.chain(bodies));
-                (under_way.needed.len() > limits::SYNC_NEED_DIGESTS_MAX)
-                    .then_some(News::Protocol("a Need of more than a delta can have"))
+                in_flight.needed.extend(variants.chain(bodies));
+                (in_flight.needed.len() > limits::SYNC_NEED_DIGESTS_MAX)
+                    .then_some(News::Protocol("Need message requests more digests than a delta can contain"))
             }
             ToHub::Ack { generation, root } => self.acked(generation, root),
             ToHub::Nack { generation, message } => self.nacked(generation, message),
@@ -292,7 +271,7 @@ impl Session {
         }
     }
 
-    /// Sends once more what the spoke refused: the reason may have passed.
+    /// Resends a rejected generation, because the cause may have been temporary.
     pub fn try_again(&mut self) {
         if self.refused.take().is_some() {
             self.asked_again = None;
@@ -300,10 +279,9 @@ impl Session {
         }
     }
 
-    /// The next item to send, if any.
     pub fn next(&mut self, variants: &impl Variants) -> Option<Item> {
         loop {
-            // Before a delta: nothing of it may be begun that is suspended. A Welcome comes before all.
+            // Suspensions precede a delta, so that the spoke never starts suspended work. Only a Welcome goes earlier.
             if !matches!(self.items.front(), Some(Item::Welcome { .. }))
                 && let Some(all) = self.to_tell.take()
             {
@@ -312,49 +290,48 @@ impl Session {
             if let Some(item) = self.items.pop_front() {
                 return Some(item);
             }
-            let under_way = self.under_way.as_mut()?;
-            if let Some(needed) = under_way.needed.pop_first() {
-                self.items.extend(under_way.part(needed, variants));
+            let in_flight = self.under_way.as_mut()?;
+            if let Some(needed) = in_flight.needed.pop_first() {
+                self.items.extend(in_flight.part(needed, variants));
                 continue;
             }
-            let (variant, replaced) = under_way.bundles.pop_front()?;
-            self.items = parts(under_way, variant, replaced, variants);
+            let (variant, replaced) = in_flight.bundles.pop_front()?;
+            self.items = parts(in_flight, variant, replaced, variants);
         }
     }
 
-    /// Whether the spoke holds exactly what is assigned.
+    /// Whether the spoke has exactly the current assignments.
     #[must_use]
     pub fn is_current(&self) -> bool {
         self.target.as_ref().is_some_and(|target| self.fence == target.fence) && self.under_way.is_none()
     }
 
-    /// Whether the spoke holds what was assigned under this fence, durably.
+    /// Whether the spoke has durably stored the assignments of this fence.
     #[must_use]
     pub fn holds(&self, fence: &Fence) -> bool {
         self.fence == *fence && self.under_way.is_none()
     }
 
-    /// Whether a delta was sent that the spoke has not answered.
     #[must_use]
     pub fn is_under_way(&self) -> bool {
         self.under_way.is_some()
     }
 
     fn acked(&mut self, generation: u64, root: Digest) -> Option<News> {
-        let under_way = self.under_way.take()?;
-        if under_way.fence.generation != generation || under_way.root != root {
-            self.under_way = Some(under_way);
-            return Some(News::Protocol("an Ack of something else than was sent"));
+        let in_flight = self.under_way.take()?;
+        if in_flight.fence.generation != generation || in_flight.root != root {
+            self.under_way = Some(in_flight);
+            return Some(News::Protocol("Ack does not match the delta that was sent"));
         }
-        self.held = Some(under_way.held);
-        self.fence = under_way.fence;
+        self.held = Some(in_flight.held);
+        self.fence = in_flight.fence;
         self.items.clear();
         self.advance();
         Some(News::Acked(generation))
     }
 
-    /// A nack leaves what the spoke holds in doubt: it is asked to list it, once; a generation that
-    /// is refused again is not sent again.
+    /// After a Nack the spoke's assignments are uncertain, so it is asked to list them. A generation that is rejected
+    /// twice is not resent until [`Self::retry_rejected`].
     fn nacked(&mut self, generation: u64, message: String) -> Option<News> {
         self.under_way.take()?;
         self.items.clear();
@@ -368,7 +345,7 @@ impl Session {
         Some(News::Nacked(generation, message))
     }
 
-    /// Starts the delta from what is held to the target, where there is one to send.
+    /// Starts a delta if the spoke is behind the target and none is in flight.
     fn advance(&mut self) {
         let (Some(held), Some(target)) = (&self.held, &self.target) else { return };
         let generation = target.fence.generation;
@@ -402,7 +379,7 @@ impl Session {
         self.under_way = Some(UnderWay {
             fence: target.fence.clone(),
             root,
-            // What a removal leaves in the ledger until it is done serves as a base, too.
+            // A bundle that is being removed stays in the ledger until that is done, and serves as a base too.
             held: wanted,
             claimed: target.claimed.clone(),
             bundles,
@@ -434,9 +411,9 @@ fn digest_of(held: &BTreeMap<String, HeldEntry>, name: &str) -> Option<Digest> {
     held.get(name).map(|one| one.digest)
 }
 
-/// The variant and those of its bodies that the replaced variant does not have.
+/// The items for a variant and for those of its bodies that the replaced variant lacks.
 fn parts(
-    under_way: &mut UnderWay,
+    in_flight: &mut UnderWay,
     variant: Digest,
     replaced: Option<Digest>,
     variants: &impl Variants,
@@ -446,12 +423,12 @@ fn parts(
     let old: BTreeMap<&str, Digest> =
         old.iter().flat_map(|list| list.iter().map(|(digest, key)| (&**key, *digest))).collect();
     let held: BTreeSet<Digest> = old.values().copied().collect();
-    if under_way.sent.insert(variant) {
+    if in_flight.sent.insert(variant) {
         let base = replaced.filter(|_| !old.is_empty());
         items.push_back(Item::Variant { digest: variant, base });
     }
     for (digest, key) in variants.objects(&variant).iter().flat_map(|list| list.iter()) {
-        if !held.contains(digest) && under_way.sent.insert(*digest) {
+        if !held.contains(digest) && in_flight.sent.insert(*digest) {
             items.push_back(Item::Body { digest: *digest, base: old.get(&**key).copied() });
         }
     }

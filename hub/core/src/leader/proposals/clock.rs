@@ -1,4 +1,5 @@
-//! Fleet time, as the leader gives it: from entry to entry by its monotonic clock, and only while rollouts need it.
+//! Advances fleet time from the leader's monotonic clock, only while a rollout needs it, and marks bundles dirty when
+//! the planner's inputs change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,29 +11,27 @@ use crate::planner::{Around, Heard, Maintenance};
 use crate::state::command::Command;
 use crate::state::{Bundle, Fleet, ROLLOUT_LEVEL};
 
-/// What the leader remembers of time.
 #[derive(Debug, Default)]
 pub(super) struct Clock {
-    /// The monotonic clock as it was shown last, in milliseconds.
+    /// The latest monotonic time, in milliseconds.
     now: u64,
-    /// The same at the last entry that said how much went by; `None`: this leader has said nothing yet.
+    /// The monotonic time up to which fleet time has been proposed; `None` before this leader's first poll.
     told: Option<u64>,
-    /// Bundles that time alone changes something of, and when. Fleet time, in milliseconds.
+    /// The fleet time at which each bundle must be planned again.
     pub(super) again_at: BTreeMap<String, u64>,
 }
 
 impl Clock {
-    /// What went by since the last entry that said so, in milliseconds.
+    /// Milliseconds that have not been added to fleet time yet.
     fn passed(&self) -> u64 {
-        self.told.map_or(0, |told| self.now.saturating_sub(told))
+        self.told.map_or(0, |proposed_until| self.now.saturating_sub(proposed_until))
     }
 
-    /// Whether it must be said now.
     pub(super) fn is_due(&self) -> bool {
         self.quiet_millis() == 0
     }
 
-    /// How long it may still say nothing, in milliseconds: what went by since it did is lost with this leader.
+    /// Milliseconds until elapsed time must be proposed. Time that was not proposed is lost in a leader change.
     fn quiet_millis(&self) -> u64 {
         (limits::CLOCK_TOLD_SECS * 1_000).saturating_sub(self.passed())
     }
@@ -43,39 +42,44 @@ fn runs(fleet: &Fleet) -> bool {
 }
 
 impl Waiting {
-    /// What is seen beside the log, at any time. Where silence may be the hub's own fault, fleet time stands still, unless
-    /// somebody knows better.
-    pub fn look_around(&mut self, fleet: &Fleet, mut heard: Heard, maintenance: Arc<Maintenance>, minute: Option<u64>) {
-        heard.is_impaired &= fleet.clock_millis >= fleet.trusts_silence_until;
-        let next = self.around.next(heard, maintenance, minute);
+    /// Updates connectivity and maintenance windows. While the hub is impaired, fleet time stops unless an operator has
+    /// overridden the check.
+    pub fn look_around(
+        &mut self,
+        fleet: &Fleet,
+        mut connectivity: Heard,
+        maintenance: Arc<Maintenance>,
+        minute: Option<u64>,
+    ) {
+        connectivity.is_impaired &= fleet.clock_millis >= fleet.trusts_silence_until;
+        let next = self.around.next(connectivity, maintenance, minute);
         let before = std::mem::replace(&mut self.around, next);
         let (then, now) = (&before.heard, &self.around.heard);
-        let is_other_time = !self.around.has_calendar_of(&before);
+        let calendar_changed = !self.around.has_calendar_of(&before);
         let changed = (&then.away ^ &now.away) | (&then.silent ^ &now.silent) | (&then.unjoined ^ &now.unjoined);
-        let concerns = |bundle: &Bundle| {
+        let is_affected = |bundle: &Bundle| {
             let Some(rollout) = &bundle.rollout else { return false };
-            is_other_time && self.around.has_turned(&before, &rollout.policy)
+            calendar_changed && self.around.has_turned(&before, &rollout.policy)
                 || then.is_impaired != now.is_impaired
-                // One that nobody wants it in any more may still be known as silent, or not to have let go, or may fall silent
-                // because it did.
+                // A cluster without a goal still matters: it may be deferred, be in the middle of a removal, or go
+                // offline because of one.
                 || !changed.is_disjoint(&rollout.aside.0)
                 || !changed.is_disjoint(&rollout.moved.0)
                 || changed.iter().any(|cluster| {
-                    let is_late = rollout.late.contains_key(&cluster);
-                    is_late || bundle.goal.contains_key(&cluster) || bundle.assigned.contains_key(&cluster)
+                    let is_unhealthy = rollout.late.contains_key(&cluster);
+                    is_unhealthy || bundle.goal.contains_key(&cluster) || bundle.assigned.contains_key(&cluster)
                 })
         };
-        let paced = fleet.bundles.iter().filter(|(_, bundle)| concerns(bundle));
-        self.dirty.extend(paced.map(|(name, _)| name.clone()));
+        let affected = fleet.bundles.iter().filter(|(_, bundle)| is_affected(bundle));
+        self.dirty.extend(affected.map(|(name, _)| name.clone()));
     }
 
-    /// What was seen last beside the log.
     #[must_use]
     pub fn around(&self) -> &Around {
         &self.around
     }
 
-    /// Shows the monotonic clock. Says in how many milliseconds a rollout is to be looked at again.
+    /// Records the monotonic time and returns the milliseconds until a rollout must be evaluated again.
     pub(super) fn mind_rollouts(&mut self, fleet: &Fleet, now_mono_millis: u64) -> Option<u64> {
         let clock = &mut self.clock;
         clock.now = clock.now.max(now_mono_millis);
@@ -85,18 +89,18 @@ impl Waiting {
         let now = fleet.clock_millis + clock.passed();
         self.around.now_millis = now;
         self.dirty.extend(clock.again_at.extract_if(.., |_, at| *at <= now).map(|(name, _)| name));
-        let quiet = runs(fleet).then(|| clock.quiet_millis().max(1));
-        clock.again_at.values().min().map(|at| at - now).into_iter().chain(quiet).min()
+        let until_due = runs(fleet).then(|| clock.quiet_millis().max(1));
+        clock.again_at.values().min().map(|at| at - now).into_iter().chain(until_due).min()
     }
 
-    /// The commands of an entry, with the time that went by before them where a rollout counts it. Without any, there is an
-    /// entry for that alone every now and then.
+    /// Prepends the elapsed time to an entry's commands if a rollout needs it. With no commands, time gets its own
+    /// entry periodically.
     pub(super) fn timed(&mut self, fleet: &Fleet, mut commands: Vec<Command>) -> Vec<Command> {
-        let passed = self.clock.passed();
+        let elapsed = self.clock.passed();
         let is_due = !commands.is_empty() || self.clock.is_due();
-        if passed > 0 && is_due && fleet.level >= ROLLOUT_LEVEL && runs(fleet) {
+        if elapsed > 0 && is_due && fleet.level >= ROLLOUT_LEVEL && runs(fleet) {
             self.clock.told = Some(self.clock.now);
-            commands.insert(0, Command::Pass(passed));
+            commands.insert(0, Command::Pass(elapsed));
         }
         commands
     }

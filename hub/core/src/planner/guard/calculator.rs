@@ -1,7 +1,7 @@
-//! What many clusters would lose, with what goes over from one bundle to another.
+//! Computes removals for many clusters at once, including transfers between bundles.
 //!
-//! An object that another bundle's goal names in the same cluster is handed over rather than lost. Only bundles whose
-//! goals name something that would go are looked at for each cluster.
+//! An object that another bundle's goal declares in the same cluster is transferred, not deleted. For each cluster,
+//! only bundles whose goals declare a removed object are examined.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,113 +11,110 @@ use proto_model::Identity;
 use super::{Facts, Identities, Loss, identities};
 use crate::state::{Bundle, Fleet};
 
-/// Works out losses of many clusters: most bundles name their objects alike everywhere, so that
-/// what one cluster would lose is what its neighbours would.
+/// Caches removals for one state of the fleet. Most bundles declare the same objects everywhere, so clusters share
+/// results.
 pub struct Losses<'a, F> {
     fleet: &'a Fleet,
     facts: &'a F,
     by_pairs: BTreeMap<Way, Known>,
     by_sets: BTreeMap<(usize, usize), Between>,
-    /// The pairs that are goals of bundles, worked out once something goes.
+    /// The distinct goal pairs of each bundle, computed when the first removal is found.
     goals: Option<Vec<(&'a str, &'a Bundle, BTreeSet<u32>)>>,
 }
 
-/// What is assigned, and what shall be.
+/// (assigned pair, goal pair).
 type Way = (Option<u32>, Option<u32>);
-/// A loss; `None` while a body is missing.
+/// `None` while a body is missing.
 type Known = Option<Arc<Loss>>;
-/// Two sets, and what goes on the way from one to the other.
+/// Two object lists and the removals between them.
 type Between = (Arc<Identities>, Arc<Identities>, Arc<Loss>);
-/// What another bundle takes over where it has this goal; `None` while that can't be told.
+/// The objects that another bundle's goal takes over; `None` while its body is missing.
 type Taken = Option<BTreeSet<Identity>>;
 
-/// A taker, by its number, its goal in a cluster and what is assigned there.
+/// A new owner's index in [`NewOwners`], with its goal and its assignment in one cluster.
 type Take = (usize, u32, Option<u32>);
 
-/// Bundles whose goals name some of what would go of one.
+/// Bundles whose goals declare some of the removed objects.
 struct Takers<'a>(Vec<(&'a str, &'a Bundle, BTreeMap<u32, Taken>)>);
 
 impl<'a, F: Facts> Losses<'a, F> {
-    /// The state of the fleet that it is over.
     pub fn fleet(&self) -> &'a Fleet {
         self.fleet
     }
 
-    /// What it knows of bodies.
     pub fn facts(&self) -> &'a F {
         self.facts
     }
 
-    /// Whether a cluster would lose anything of a bundle by taking its goal, also where others take it over; `None` while a
-    /// body is missing.
+    /// Whether moving to the goal removes any object from the bundle, transfers included; `None` while a body is
+    /// missing.
     pub fn takes_away(&mut self, bundle: &Bundle, cluster: u32) -> Option<bool> {
-        let way = (bundle.assigned.get(&cluster).copied(), bundle.goal.get(&cluster).copied());
-        self.alone(way).map(|loss| !loss.is_nothing())
+        let transition = (bundle.assigned.get(&cluster).copied(), bundle.goal.get(&cluster).copied());
+        self.alone(transition).map(|removals| !removals.is_nothing())
     }
 
-    /// Over one state of the fleet.
     pub fn new(fleet: &'a Fleet, facts: &'a F) -> Self {
         Self { fleet, facts, by_pairs: BTreeMap::new(), by_sets: BTreeMap::new(), goals: None }
     }
 
-    /// What clusters would lose of a bundle, by its full name, by taking its goal. Those of which a body is missing are
-    /// left out.
+    /// The removals in each cluster if it moved to the bundle's goal. Clusters with a missing body are omitted.
     pub fn of(
         &mut self,
         name: &str,
         bundle: &Bundle,
         clusters: impl IntoIterator<Item = u32>,
     ) -> BTreeMap<u32, Arc<Loss>> {
-        let way = |cluster: &u32| (bundle.assigned.get(cluster).copied(), bundle.goal.get(cluster).copied());
+        let transition = |cluster: &u32| (bundle.assigned.get(cluster).copied(), bundle.goal.get(cluster).copied());
         let clusters = clusters.into_iter();
-        let alone: BTreeMap<u32, Arc<Loss>> =
-            clusters.filter_map(|cluster| Some((cluster, self.alone(way(&cluster))?))).collect();
-        // One loss mostly is that of many clusters.
+        let unadjusted: BTreeMap<u32, Arc<Loss>> =
+            clusters.filter_map(|cluster| Some((cluster, self.alone(transition(&cluster))?))).collect();
+        // Many clusters usually share one result.
         let distinct: BTreeMap<usize, &Loss> =
-            alone.values().map(|loss| (Arc::as_ptr(loss) as usize, &**loss)).collect();
-        // What stays of a bundle that goes may be taken over, too.
-        let going: BTreeSet<&Identity> =
-            distinct.values().flat_map(|loss| loss.objects.iter().chain(&loss.kept)).collect();
-        if going.is_empty() {
-            return alone;
+            unadjusted.values().map(|removals| (Arc::as_ptr(removals) as usize, &**removals)).collect();
+        // Objects that would be orphaned can be taken over too.
+        let removed: BTreeSet<&Identity> =
+            distinct.values().flat_map(|removals| removals.objects.iter().chain(&removals.kept)).collect();
+        if removed.is_empty() {
+            return unadjusted;
         }
-        let only = alone.keys().next().filter(|_| alone.len() == 1);
-        let takers = self.takers(name, &going, only.copied());
-        if takers.0.is_empty() {
-            return alone;
+        let only = unadjusted.keys().next().filter(|_| unadjusted.len() == 1);
+        let owners = self.takers(name, &removed, only.copied());
+        if owners.0.is_empty() {
+            return unadjusted;
         }
         let mut shared: BTreeMap<(Way, Vec<Take>), Known> = BTreeMap::new();
-        let handed = alone.iter().filter_map(|(cluster, loss)| {
-            let takes = takers.of(*cluster);
-            if takes.is_empty() || loss.objects.is_empty() && loss.kept.is_empty() {
-                return Some((*cluster, Arc::clone(loss)));
+        let handed = unadjusted.iter().filter_map(|(cluster, removals)| {
+            let takeovers = owners.of(*cluster);
+            if takeovers.is_empty() || removals.objects.is_empty() && removals.kept.is_empty() {
+                return Some((*cluster, Arc::clone(removals)));
             }
-            let key = (way(cluster), takes);
-            let known = shared.entry(key).or_insert_with_key(|(way, takes)| self.handing(*way, takes, &takers, loss));
+            let key = (transition(cluster), takeovers);
+            let known = shared
+                .entry(key)
+                .or_insert_with_key(|(transition, takeovers)| self.handing(*transition, takeovers, &owners, removals));
             Some((*cluster, known.clone()?))
         });
         handed.collect()
     }
 
-    /// What goes, whoever else names it.
-    fn alone(&mut self, way: Way) -> Known {
-        if let Some(known) = self.by_pairs.get(&way) {
+    /// The removals, ignoring other bundles.
+    fn alone(&mut self, transition: Way) -> Known {
+        if let Some(known) = self.by_pairs.get(&transition) {
             return known.clone();
         }
-        let found = self.between(way);
-        self.by_pairs.insert(way, found.clone());
+        let found = self.between(transition);
+        self.by_pairs.insert(transition, found.clone());
         found
     }
 
     fn between(&mut self, (assigned, goal): Way) -> Known {
         let (before, after) = (self.identities(assigned)?, self.identities(goal)?);
-        // The sets are kept with the loss, so that an address means one set for as long. A goal of nothing is another
-        // thing than no goal.
+        // The cache keeps the lists alive, so that their addresses remain unique. An empty goal differs from no goal.
         let address = |set: &Arc<Identities>| Arc::as_ptr(set) as usize;
         let key = (address(&before), goal.map_or(0, |_| address(&after)));
         let made = || {
-            let loss = Arc::new(Loss::between(&before, goal.map(|_| &*after)));
-            (Arc::clone(&before), Arc::clone(&after), loss)
+            let removals = Arc::new(Loss::between(&before, goal.map(|_| &*after)));
+            (Arc::clone(&before), Arc::clone(&after), removals)
         };
         Some(Arc::clone(&self.by_sets.entry(key).or_insert_with(made).2))
     }
@@ -129,8 +126,8 @@ impl<'a, F: Facts> Losses<'a, F> {
         }
     }
 
-    /// The bundles whose goals, in one cluster or anywhere, name any of what would go of another one.
-    fn takers(&mut self, name: &str, going: &BTreeSet<&Identity>, only: Option<u32>) -> Takers<'a> {
+    /// Other bundles whose goals declare any of the removed objects, in cluster `only` or in any cluster.
+    fn takers(&mut self, name: &str, removed: &BTreeSet<&Identity>, only: Option<u32>) -> Takers<'a> {
         let bundles = self.fleet.bundles.iter().map(|(name, one)| (name.as_str(), &**one));
         let in_one: Vec<_>;
         let goals = match only {
@@ -145,64 +142,64 @@ impl<'a, F: Facts> Losses<'a, F> {
         };
         let fleet = self.fleet;
         let others = goals.iter().filter(|(other, ..)| *other != name);
-        let takers = others.filter_map(|(other, bundle, pairs)| {
+        let owners = others.filter_map(|(other, bundle, pairs)| {
             let taken = pairs.iter().filter_map(|pair| {
                 let named = fleet.pair_of(Some(*pair)).and_then(|pair| identities(fleet, self.facts, &pair));
-                let taken = named.map(|named| common(&named, going));
+                let taken = named.map(|named| common(&named, removed));
                 taken.as_ref().is_none_or(|taken| !taken.is_empty()).then_some((*pair, taken))
             });
             let taken: BTreeMap<u32, Taken> = taken.collect();
             (!taken.is_empty()).then_some((*other, *bundle, taken))
         });
-        Takers(takers.collect())
+        Takers(owners.collect())
     }
 
-    /// A loss where others may take objects over; `None` where that can't be told.
-    fn handing(&self, way: Way, takes: &[Take], takers: &Takers<'_>, alone: &Arc<Loss>) -> Known {
-        let mut left: BTreeSet<&Identity> = alone.objects.iter().chain(&alone.kept).collect();
+    /// The removals after transfers are subtracted; `None` while a body is missing.
+    fn handing(&self, transition: Way, takeovers: &[Take], owners: &Takers<'_>, unadjusted: &Arc<Loss>) -> Known {
+        let mut remaining: BTreeSet<&Identity> = unadjusted.objects.iter().chain(&unadjusted.kept).collect();
         let (mut handed, mut waits) = (BTreeMap::new(), BTreeSet::new());
-        for (at, goal, assigned) in takes {
-            let Some((name, _, all)) = takers.0.get(*at) else { continue };
-            // Where a body is missing it may name anything.
+        for (at, goal, assigned) in takeovers {
+            let Some((name, _, all)) = owners.0.get(*at) else { continue };
+            // A goal whose body is missing could declare any object.
             let taken = all.get(goal)?.as_ref()?;
-            // Of several that name an object the first has it.
-            let over: Vec<Identity> = taken.iter().filter(|id| left.remove(id)).cloned().collect();
-            if over.is_empty() {
+            // If several bundles declare an object, the first one gets it.
+            let moved_out: Vec<Identity> = taken.iter().filter(|id| remaining.remove(id)).cloned().collect();
+            if moved_out.is_empty() {
                 continue;
             }
             if *assigned != Some(*goal) {
                 let named = self.identities(*assigned)?;
-                if !over.iter().all(|id| named.objects.contains_key(id)) {
+                if !moved_out.iter().all(|id| named.objects.contains_key(id)) {
                     waits.insert((*name).to_owned());
                 }
             }
-            handed.insert((*name).to_owned(), over);
+            handed.insert((*name).to_owned(), moved_out);
         }
         if handed.is_empty() {
-            return Some(Arc::clone(alone));
+            return Some(Arc::clone(unadjusted));
         }
-        let (before, after) = (self.identities(way.0)?, self.identities(way.1)?);
-        Some(Arc::new(Loss::handing(&before, way.1.map(|_| &*after), handed, waits)))
+        let (before, after) = (self.identities(transition.0)?, self.identities(transition.1)?);
+        Some(Arc::new(Loss::handing(&before, transition.1.map(|_| &*after), handed, waits)))
     }
 }
 
 impl Takers<'_> {
-    /// Those whose goal in a cluster names something that would go somewhere.
+    /// The candidates whose goal in this cluster declares a removed object.
     fn of(&self, cluster: u32) -> Vec<Take> {
         let all = self.0.iter().enumerate();
-        let takes = all.filter_map(|(at, (_, bundle, taken))| {
+        let takeovers = all.filter_map(|(at, (_, bundle, taken))| {
             let goal = bundle.goal.get(&cluster).filter(|goal| taken.contains_key(goal))?;
             Some((at, *goal, bundle.assigned.get(&cluster).copied()))
         });
-        takes.collect()
+        takeovers.collect()
     }
 }
 
-/// What is in both, in time that grows with the smaller one.
-fn common(named: &Identities, going: &BTreeSet<&Identity>) -> BTreeSet<Identity> {
-    if named.objects.len() < going.len() {
-        named.objects.keys().filter(|id| going.contains(id)).cloned().collect()
+/// The intersection, in time proportional to the smaller set.
+fn common(named: &Identities, removed: &BTreeSet<&Identity>) -> BTreeSet<Identity> {
+    if named.objects.len() < removed.len() {
+        named.objects.keys().filter(|id| removed.contains(id)).cloned().collect()
     } else {
-        going.iter().filter(|id| named.objects.contains_key(**id)).map(|id| (*id).clone()).collect()
+        removed.iter().filter(|id| named.objects.contains_key(**id)).map(|id| (*id).clone()).collect()
     }
 }

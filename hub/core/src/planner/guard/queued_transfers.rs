@@ -1,7 +1,8 @@
-//! Objects that go over between two bundles while the newer goal of one waits for the end of its rollout.
+//! Detects transfers between two bundles while one of them has its new goal queued behind a rollout.
 //!
-//! [`super::Losses`] knows the goals in force alone. By those the giver would delete what the taker is about to get, or the
-//! taker fail on what the giver still has: so the one whose goal is in force waits until the other's is, too.
+//! [`super::RemovalCalculator`] sees only active goals. By those, the previous owner would delete an object that the
+//! new owner is about to get, or the new owner would fail on an object that is still owned. So the bundle whose goal is
+//! active waits until the other's is too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,20 +15,19 @@ use roaring::RoaringBitmap;
 use super::{Facts, Identities, identities};
 use crate::state::{Bundle, Fleet};
 
-/// Pairs by cluster, as numbers.
+/// Interned pairs, by cluster number.
 type Pairs = OrdMap<u32, u32>;
 
-/// Finds who waits for goals that wait. It keeps what it worked out, which changes no answer.
+/// A cache that never changes the results.
 #[derive(Debug, Default)]
 pub(crate) struct Queued {
-    /// By bundle, from its goal to the one that waits.
+    /// Per bundle, the changes from its active goal to its queued goal.
     next: BTreeMap<String, Turnover>,
-    /// By bundle, from what is assigned to its goal.
+    /// Per bundle, the changes from its assignments to its active goal.
     present: BTreeMap<String, Turnover>,
 }
 
 impl Queued {
-    /// Takes in what changed of the goals that wait.
     pub(crate) fn follow(&mut self, fleet: &Fleet, facts: &impl Facts) {
         self.next.retain(|name, _| fleet.bundles.get(name).is_some_and(|bundle| bundle.next.is_some()));
         self.present.retain(|name, _| !self.next.is_empty() && fleet.bundles.contains_key(name));
@@ -38,8 +38,8 @@ impl Queued {
         }
     }
 
-    /// The bundles for whose newer goals one waits, and in which clusters, in the fleet that was followed last. A way back waits
-    /// for nothing newer.
+    /// The bundles whose queued goals this bundle must wait for, and in which clusters, as of the last `update`. A
+    /// rollback never waits for a queued goal.
     pub(crate) fn awaited(
         &mut self,
         fleet: &Fleet,
@@ -58,16 +58,16 @@ impl Queued {
     }
 }
 
-/// Which objects come and go, and in which clusters, on the way from some pairs to others.
+/// The objects that are added and removed between two sets of pairs, and in which clusters.
 #[derive(Debug, Default)]
 struct Turnover {
     from: Pairs,
     to: Pairs,
     comes: BTreeMap<Identity, RoaringBitmap>,
     goes: BTreeMap<Identity, RoaringBitmap>,
-    /// Clusters of which that can't be told, since a body is missing.
+    /// Clusters for which a body is missing.
     blind: RoaringBitmap,
-    /// Clusters that have gone that way since it was worked out.
+    /// Clusters that have made the change since it was computed.
     arrived: RoaringBitmap,
 }
 
@@ -79,18 +79,18 @@ impl Turnover {
             Some(pair) => identities(fleet, facts, &fleet.pair_of(Some(*pair))?),
             None => Some(Arc::clone(&nothing)),
         };
-        // Most clusters share their sets. These are kept, so that an address means one set.
-        let mut ways = BTreeMap::new();
+        // Most clusters share their object lists. The map keeps the lists alive, so that their addresses remain unique.
+        let mut transitions = BTreeMap::new();
         for cluster in differences(from, to) {
             match named(from.get(&cluster)).zip(named(to.get(&cluster))) {
                 Some((before, after)) => {
-                    let way = ways.entry((Arc::as_ptr(&before), Arc::as_ptr(&after)));
-                    way.or_insert_with(|| (before, after, RoaringBitmap::new())).2.insert(cluster)
+                    let transition = transitions.entry((Arc::as_ptr(&before), Arc::as_ptr(&after)));
+                    transition.or_insert_with(|| (before, after, RoaringBitmap::new())).2.insert(cluster)
                 }
                 None => new.blind.insert(cluster),
             };
         }
-        for (before, after, clusters) in ways.values() {
+        for (before, after, clusters) in transitions.values() {
             for (found, with, without) in [(&mut new.comes, after, before), (&mut new.goes, before, after)] {
                 for identity in with.objects.keys().filter(|one| !without.objects.contains_key(one)) {
                     *found.entry(identity.clone()).or_default() |= clusters;
@@ -100,7 +100,7 @@ impl Turnover {
         new
     }
 
-    /// That clusters arrive is what mostly happens, and costs no more than those.
+    /// Updates incrementally in the common case, in which clusters merely reached their target. Otherwise recomputes.
     fn follow(&mut self, fleet: &Fleet, facts: &impl Facts, from: &Pairs, to: &Pairs) {
         let moved: RoaringBitmap = differences(&self.from, from).collect();
         let have_arrived = moved.iter().all(|cluster| from.get(&cluster) == to.get(&cluster));
@@ -116,12 +116,12 @@ impl Turnover {
         self.comes.is_empty() && self.goes.is_empty() && self.blind.is_empty()
     }
 
-    /// Clusters in which something goes that comes with another one, or comes that goes with it.
+    /// Clusters in which one side removes an object that the other adds.
     fn meets(&self, other: &Self) -> RoaringBitmap {
         let mut found = RoaringBitmap::new();
         for (identity, clusters) in &self.goes {
             found.extend(other.comes.get(identity).into_iter().flat_map(|there| clusters & there));
-            // What can't be read may name anything.
+            // A pair whose body is missing could declare any object.
             found |= clusters & &other.blind;
         }
         for (identity, clusters) in other.goes.iter().filter(|(identity, _)| !identity.kind.is_shared()) {
@@ -131,7 +131,7 @@ impl Turnover {
     }
 }
 
-/// The keys of what is not the same in two maps.
+/// The keys whose values differ between two maps.
 pub(crate) fn differences(before: &Pairs, now: &Pairs) -> impl Iterator<Item = u32> {
     before.diff(now).map(|change| match change {
         DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. } => *key,

@@ -1,24 +1,24 @@
-//! What is worth knowing of a policy before anything moves by it: notes, which hold nothing.
+//! Lint warnings about a rollout policy. They never block a rollout.
 
 use roaring::RoaringBitmap;
 
-use super::{Candidate, places};
+use super::{Candidate, places, wave_label};
 use crate::source::catalog::Amount;
 use crate::source::catalog::spec::{RolloutPolicySpec, Window, Windows};
-use crate::state::rollout::{Place, title};
+use crate::state::rollout::Place;
 
-/// Clusters that are named in one note; the rest are counted.
+/// The maximum number of clusters named in one warning; the rest are only counted.
 const NAMED_MAX: usize = 5;
 
-/// Notes on a policy for the clusters of one bundle, each with the field that it is about. `maintenance` gives the windows of a
-/// cluster.
+/// Checks a policy against the clusters of one bundle and returns (field path, message) pairs. `maintenance` looks up a
+/// cluster's windows.
 #[must_use]
 pub fn notes<'a>(
     policy: &RolloutPolicySpec,
     clusters: &[Candidate<'_>],
     maintenance: impl Fn(&str) -> &'a [Window],
 ) -> Vec<(String, String)> {
-    let places = places(policy, clusters);
+    let groups = places(policy, clusters);
     let named = |members: &RoaringBitmap| {
         let names = clusters.iter().filter(|one| members.contains(one.number)).map(|one| one.name);
         let names: Vec<&str> = names.collect();
@@ -27,29 +27,34 @@ pub fn notes<'a>(
         if more > 0 { format!("{shown} and {more} more") } else { shown }
     };
     let mut found = Vec::new();
-    let behind = u32::try_from(policy.waves.len()).unwrap_or(u32::MAX);
-    if let Some((_, members)) = places.iter().find(|(place, _)| place.wave == behind) {
-        let message = format!("matches no wave, and comes last, a quarter at a time: {}", named(members));
+    let unmatched_wave = u32::try_from(policy.waves.len()).unwrap_or(u32::MAX);
+    if let Some((_, members)) = groups.iter().find(|(wave_group, _)| wave_group.wave == unmatched_wave) {
+        let message = format!("these clusters match no wave and are updated last, 25% at a time: {}", named(members));
         found.push(("spec.waves".to_owned(), message));
     }
     if let Amount::Percent(percent @ 1..) = policy.failure_budget {
-        let none = places.iter().filter(|(_, members)| policy.failure_budget.of(members.len()) == 0);
-        let none: Vec<String> = none.map(|(place, _)| title(policy, place)).collect();
-        if !none.is_empty() {
+        let zero_budget = groups.iter().filter(|(_, members)| policy.failure_budget.of(members.len()) == 0);
+        let zero_budget: Vec<String> = zero_budget.map(|(wave_group, _)| wave_label(policy, wave_group)).collect();
+        if !zero_budget.is_empty() {
             let message = format!(
-                "failureBudget: {percent}% is no cluster in {}, where one failure is too many",
-                none.join("; ")
+                "failureBudget {percent}% rounds down to 0 clusters in {}, so a single failure there exceeds \
+                     the budget",
+                zero_budget.join(" and ")
             );
             found.push(("spec.failureBudget".to_owned(), message));
         }
     }
     for (at, wave) in (0..).zip(&policy.waves) {
         let path = |field: &str| format!("spec.waves.{at}{field}");
-        let name = title(policy, &Place { wave: at, group: String::new() });
+        let name = wave_label(policy, &Place { wave: at, group: String::new() });
         let members: RoaringBitmap =
-            places.iter().filter(|(place, _)| place.wave == at).flat_map(|(_, members)| members).collect();
+            groups.iter().filter(|(wave_group, _)| wave_group.wave == at).flat_map(|(_, members)| members).collect();
         if members.is_empty() {
-            found.push((path(""), format!("{name} has no clusters: it matches none that no wave before it has taken")));
+            let message = format!(
+                "{name} is empty: its selector matches none of the bundle's clusters that earlier waves leave; check the \
+                 bundle's targets and the wave's selector"
+            );
+            found.push((path(""), message));
             continue;
         }
         let own: Vec<&[Window]> = match &wave.windows {
@@ -63,7 +68,8 @@ pub fn notes<'a>(
         let is_short = |window: &Window| window.duration < policy.deadline;
         if own.iter().any(|windows| windows.iter().all(is_short)) {
             let message = format!(
-                "{name} has windows that are shorter than the deadline: what begins late in one is ended outside of it"
+                "the maintenance windows of {name} are shorter than the deadline, so an update that starts \
+                     in a window may finish outside it"
             );
             found.push((path(".windows"), message));
         }
@@ -92,30 +98,30 @@ mod tests {
     }
 
     #[test]
-    fn a_sound_policy_gives_no_notes() {
+    fn sound_policy_has_no_warnings() {
         assert_eq!(of(r#"{"waves": [{"take": 1}, {}], "failureBudget": 0}"#), [""; 0]);
         assert_eq!(of(r#"{"waves": [{"windows": "cluster"}], "deadline": "5m"}"#), [""; 0]);
     }
 
     #[test]
-    fn what_will_surprise_somebody_is_said() {
+    fn warns_about_surprising_policies() {
         assert_eq!(
             of(r#"{"waves": [{"selector": {"matchLabels": {"tier": "canary"}}}]}"#),
-            ["spec.waves matches no wave, and comes last, a quarter at a time: b, c"]
+            ["spec.waves these clusters match no wave and are updated last, 25% at a time: b, c"]
         );
         assert_eq!(
             of(r#"{"waves": [{"name": "all"}, {"name": "rest"}], "failureBudget": "10%"}"#),
             [
-                "spec.failureBudget failureBudget: 10% is no cluster in all, where one failure is too many",
-                "spec.waves.1 rest has no clusters: it matches none that no wave before it has taken",
+                "spec.failureBudget failureBudget 10% rounds down to 0 clusters in wave \"all\", so a single \
+                     failure there exceeds the budget",
+                "spec.waves.1 wave \"rest\" is empty: its selector matches none of the bundle's clusters that earlier waves \
+                 leave; check the bundle's targets and the wave's selector",
             ]
         );
         assert_eq!(
             of(r#"{"waves": [{"windows": "cluster"}]}"#),
-            [
-                "spec.waves.0.windows wave 1 has windows that are shorter than the deadline: what begins late in one is ended \
-              outside of it"
-            ]
+            ["spec.waves.0.windows the maintenance windows of wave 1 are shorter than the deadline, so an \
+                     update that starts in a window may finish outside it"]
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Each rule of a rollout, on a few clusters that a test makes well, broken or silent.
+//! Tests of each rollout rule, on a few clusters whose health and connectivity the test controls.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
@@ -8,10 +8,10 @@ use proto_model::Digest;
 use super::*;
 
 const MINUTE: u64 = 60_000;
-const NOBODY: [u32; 0] = [];
+const NONE: [u32; 0] = [];
 
 /// Some clusters, numbered from 0, and one rollout across them.
-struct Field {
+struct Fixture {
     rollout: Rollout,
     names: Vec<String>,
     labels: Vec<BTreeMap<String, String>>,
@@ -30,8 +30,8 @@ struct Field {
     is_impaired: bool,
 }
 
-impl Field {
-    /// Clusters by the value of their label `tier`, all of them off the goal.
+impl Fixture {
+    /// One off-goal cluster for each `tier` label value.
     fn new(policy: &str, tiers: &[&str]) -> Self {
         let policy: RolloutPolicySpec = serde_json::from_str(policy).unwrap();
         let label = |tier: &&str| BTreeMap::from([("tier".to_owned(), (*tier).to_owned())]);
@@ -56,17 +56,17 @@ impl Field {
         }
     }
 
-    fn see<T>(&self, look: impl FnOnce(&Sight<'_>) -> T) -> T {
+    fn see<T>(&self, evaluation: impl FnOnce(&Sight<'_>) -> T) -> T {
         let clusters = (0..).zip(self.names.iter().zip(&self.labels));
-        let aside = &self.rollout.aside;
+        let deferred = &self.rollout.aside;
         let clusters = clusters.map(|(number, (name, labels))| Candidate {
             number,
             name,
             labels,
-            is_aside: aside.contains(number),
+            is_aside: deferred.contains(number),
         });
         let clusters: Vec<_> = clusters.collect();
-        look(&Sight {
+        evaluation(&Sight {
             places: &places(&self.rollout.policy, &clusters),
             off: &self.off,
             held: &self.held,
@@ -84,15 +84,19 @@ impl Field {
         })
     }
 
-    /// Looks after some minutes, and carries out what comes next: who was given the goal.
+    /// Advances time, evaluates the rollout and applies the result. Returns the clusters that were assigned the goal.
     fn after(&mut self, minutes: u64) -> Vec<u32> {
         self.now += minutes * MINUTE;
-        let next = self.see(|sight| look(&self.rollout, sight));
+        let next = self.see(|inputs| look(&self.rollout, inputs));
         next.steps.iter().for_each(|step| self.rollout.take(step, self.now));
         self.rollout.give(&next.start, self.now);
         self.off -= &next.start;
-        let again = self.see(|sight| look(&self.rollout, sight));
-        assert_eq!((again.steps, again.start), (Vec::new(), RoaringBitmap::new()), "once is enough");
+        let again = self.see(|inputs| look(&self.rollout, inputs));
+        assert_eq!(
+            (again.steps, again.start),
+            (Vec::new(), RoaringBitmap::new()),
+            "the evaluation must reach a fixed point"
+        );
         next.start.iter().collect()
     }
 
@@ -109,11 +113,11 @@ impl Field {
     }
 
     fn awaited(&self, wave: u32) -> Vec<u32> {
-        self.see(|sight| awaited(&self.rollout, sight, &place(wave))).iter().collect()
+        self.see(|inputs| awaited(&self.rollout, inputs, &place(wave))).iter().collect()
     }
 
     fn why(&self, cluster: u32) -> Option<Wait> {
-        self.see(|sight| why(&self.rollout, sight, cluster))
+        self.see(|inputs| why(&self.rollout, inputs, cluster))
     }
 }
 
@@ -127,316 +131,317 @@ const TWO: &str = r#"{"waves": [
 ]}"#;
 
 #[test]
-fn a_wave_begins_when_the_one_before_has_soaked() {
-    let mut field = Field::new(TWO, &["canary", "edge", "edge"]);
-    assert_eq!(field.after(0), [0]);
-    assert_eq!(field.after(1), NOBODY, "not well yet");
-    field.are_well([0]);
+fn wave_starts_after_the_previous_soak() {
+    let mut fixture = Fixture::new(TWO, &["canary", "edge", "edge"]);
+    assert_eq!(fixture.after(0), [0]);
+    assert_eq!(fixture.after(1), NONE, "not healthy yet");
+    fixture.are_well([0]);
     let waits =
         Wait::Wave { place: place(1), at: Some(place(0)), soaks_until_millis: Some(11 * MINUTE), is_asked: false };
-    assert_eq!(field.why(1), Some(waits));
-    assert_eq!(field.see(|sight| look(&field.rollout, sight)).again_at_millis, Some(11 * MINUTE));
-    assert_eq!(field.after(9), NOBODY);
-    assert_eq!(field.after(1), [1, 2]);
-    field.are_well([1, 2]);
-    field.after(5);
-    assert_eq!(field.rollout.state, State::Done);
+    assert_eq!(fixture.why(1), Some(waits));
+    assert_eq!(fixture.see(|sight| look(&fixture.rollout, sight)).again_at_millis, Some(11 * MINUTE));
+    assert_eq!(fixture.after(9), NONE);
+    assert_eq!(fixture.after(1), [1, 2]);
+    fixture.are_well([1, 2]);
+    fixture.after(5);
+    assert_eq!(fixture.rollout.state, State::Done);
 }
 
 #[test]
-fn health_that_is_lost_starts_the_soak_anew() {
-    let mut field = Field::new(TWO, &["canary", "edge"]);
-    field.after(0);
-    field.are_well([0]);
-    field.after(9);
-    // Between two looks.
-    field.is_ill(0);
-    field.are_well([0]);
-    assert_eq!(field.after(9), NOBODY);
-    assert_eq!(field.after(1), [1]);
+fn lost_health_restarts_the_soak() {
+    let mut fixture = Fixture::new(TWO, &["canary", "edge"]);
+    fixture.after(0);
+    fixture.are_well([0]);
+    fixture.after(9);
+    // Health flaps between two evaluations.
+    fixture.is_ill(0);
+    fixture.are_well([0]);
+    assert_eq!(fixture.after(9), NONE);
+    assert_eq!(fixture.after(1), [1]);
 }
 
 #[test]
-fn silence_is_no_health() {
-    let mut field = Field::new(TWO, &["canary", "edge"]);
-    field.after(0);
-    field.are_well([0]);
-    field.silent.insert(0);
-    assert_eq!(field.after(2), NOBODY);
-    assert_eq!(field.after(10), NOBODY, "what it said before it fell silent has not soaked");
-    field.silent.clear();
-    assert_eq!(field.after(1), NOBODY);
-    assert_eq!(field.after(10), [1]);
+fn offline_cluster_is_not_healthy() {
+    let mut fixture = Fixture::new(TWO, &["canary", "edge"]);
+    fixture.after(0);
+    fixture.are_well([0]);
+    fixture.silent.insert(0);
+    assert_eq!(fixture.after(2), NONE);
+    assert_eq!(fixture.after(10), NONE, "the canary went offline before its soak ended");
+    fixture.silent.clear();
+    assert_eq!(fixture.after(1), NONE);
+    assert_eq!(fixture.after(10), [1]);
 }
 
 #[test]
-fn who_goes_dark_after_it_has_soaked_says_nothing() {
+fn going_offline_after_the_soak_is_not_a_failure() {
     let policy = r#"{"waves": [{"selector": {"matchLabels": {"tier": "canary"}}, "soak": "10m"}, {"maxConcurrent": 1, "soak": "10m"}],
         "deadline": "1h"}"#;
-    let mut field = Field::new(policy, &["canary", "edge", "edge"]);
-    field.after(0);
-    field.are_well([0]);
-    assert_eq!(field.after(10), [1]);
-    field.are_well([1]);
-    assert_eq!(field.after(1), [2]);
-    // One whose wave has passed, and one of the wave under way.
-    field.silent.insert(0);
-    field.after(5);
-    field.silent.insert(1);
-    field.after(1);
-    assert_eq!(field.rollout.late.keys().copied().collect::<Vec<_>>(), [1, 2]);
-    field.silent.remove(1);
-    field.after(1);
-    field.after(12);
-    field.silent.insert(1);
-    field.after(1);
-    assert_eq!(field.rollout.late.keys().copied().collect::<Vec<_>>(), [2]);
-    field.are_well([2]);
-    field.after(16);
-    assert_eq!((&field.rollout.state, field.rollout.failed.is_empty()), (&State::Done, true));
+    let mut fixture = Fixture::new(policy, &["canary", "edge", "edge"]);
+    fixture.after(0);
+    fixture.are_well([0]);
+    assert_eq!(fixture.after(10), [1]);
+    fixture.are_well([1]);
+    assert_eq!(fixture.after(1), [2]);
+    // One cluster of a passed wave, then one of the current wave.
+    fixture.silent.insert(0);
+    fixture.after(5);
+    fixture.silent.insert(1);
+    fixture.after(1);
+    assert_eq!(fixture.rollout.late.keys().copied().collect::<Vec<_>>(), [1, 2]);
+    fixture.silent.remove(1);
+    fixture.after(1);
+    fixture.after(12);
+    fixture.silent.insert(1);
+    fixture.after(1);
+    assert_eq!(fixture.rollout.late.keys().copied().collect::<Vec<_>>(), [2]);
+    fixture.are_well([2]);
+    fixture.after(16);
+    assert_eq!((&fixture.rollout.state, fixture.rollout.failed.is_empty()), (&State::Done, true));
 }
 
 #[test]
-fn who_falls_silent_with_the_goal_keeps_its_slot_and_fails_in_time() {
+fn updated_cluster_that_goes_offline_keeps_its_slot_until_the_deadline() {
     let policy = r#"{"waves": [{"maxConcurrent": 1}], "deadline": "15m"}"#;
-    let mut field = Field::new(policy, &["edge", "edge", "edge"]);
-    assert_eq!(field.after(0), [0]);
-    field.silent.insert(0);
-    assert_eq!(field.after(14), NOBODY);
-    assert_eq!(field.why(1), Some(Wait::Slot { slots: 1 }));
-    assert_eq!(field.after(1), NOBODY);
-    assert_eq!(field.rollout.failed.0.iter().collect::<Vec<_>>(), [0]);
-    assert_eq!(field.rollout.state, State::Failed(place(0)));
-    assert_eq!(field.why(1), Some(Wait::Failed(place(0))));
+    let mut fixture = Fixture::new(policy, &["edge", "edge", "edge"]);
+    assert_eq!(fixture.after(0), [0]);
+    fixture.silent.insert(0);
+    assert_eq!(fixture.after(14), NONE);
+    assert_eq!(fixture.why(1), Some(Wait::Slot { slots: 1 }));
+    assert_eq!(fixture.after(1), NONE);
+    assert_eq!(fixture.rollout.failed.0.iter().collect::<Vec<_>>(), [0]);
+    assert_eq!(fixture.rollout.state, State::Failed(place(0)));
+    assert_eq!(fixture.why(1), Some(Wait::Failed(place(0))));
 }
 
 #[test]
-fn failures_within_the_budget_do_not_stop_it() {
+fn failures_within_the_budget_do_not_stop_the_rollout() {
     let policy = r#"{"waves": [{"maxConcurrent": 2}], "failureBudget": 1}"#;
-    let mut field = Field::new(policy, &["edge"; 4]);
-    assert_eq!(field.after(0), [0, 1]);
-    field.broken.insert(0);
-    assert_eq!(field.after(0), [2], "who failed takes no slot");
-    field.broken.insert(2);
-    assert_eq!(field.after(0), NOBODY, "the second is one too many");
-    assert_eq!(field.rollout.state, State::Failed(place(0)));
+    let mut fixture = Fixture::new(policy, &["edge"; 4]);
+    assert_eq!(fixture.after(0), [0, 1]);
+    fixture.broken.insert(0);
+    assert_eq!(fixture.after(0), [2], "a failed cluster takes no slot");
+    fixture.broken.insert(2);
+    assert_eq!(fixture.after(0), NONE, "the second is one too many");
+    assert_eq!(fixture.rollout.state, State::Failed(place(0)));
 }
 
 #[test]
-fn who_goes_on_whatever_fails_says_so() {
+fn on_failure_continue_finishes_and_records_failures() {
     let policy = r#"{"waves": [{"maxConcurrent": 1}], "onFailure": "continue"}"#;
-    let mut field = Field::new(policy, &["edge"; 3]);
-    field.after(0);
-    field.broken.insert(0);
-    assert_eq!(field.after(0), [1]);
-    field.are_well([1]);
-    assert_eq!(field.after(0), [2]);
-    field.are_well([2]);
-    field.after(0);
-    assert_eq!((&field.rollout.state, field.rollout.failed.0.len()), (&State::Done, 1));
+    let mut fixture = Fixture::new(policy, &["edge"; 3]);
+    fixture.after(0);
+    fixture.broken.insert(0);
+    assert_eq!(fixture.after(0), [1]);
+    fixture.are_well([1]);
+    assert_eq!(fixture.after(0), [2]);
+    fixture.are_well([2]);
+    fixture.after(0);
+    assert_eq!((&fixture.rollout.state, fixture.rollout.failed.0.len()), (&State::Done, 1));
 }
 
 #[test]
-fn sites_that_were_away_before_hold_nobody_up_and_follow_later() {
-    let mut field = Field::new(TWO, &["canary", "canary", "edge", "edge"]);
-    field.silent.insert(1);
-    assert_eq!(field.after(0), [0]);
-    assert_eq!((field.why(1), field.awaited(0)), (Some(Wait::Offline), Vec::new()));
-    field.are_well([0]);
-    assert_eq!(field.after(10), [2, 3]);
-    field.silent.clear();
-    assert_eq!(field.after(1), [1], "its wave has proved the goal");
-    field.are_well([1, 2, 3]);
-    field.after(5);
-    assert_eq!(field.rollout.state, State::Done);
+fn offline_clusters_are_deferred_and_catch_up() {
+    let mut fixture = Fixture::new(TWO, &["canary", "canary", "edge", "edge"]);
+    fixture.silent.insert(1);
+    assert_eq!(fixture.after(0), [0]);
+    assert_eq!((fixture.why(1), fixture.awaited(0)), (Some(Wait::Offline), Vec::new()));
+    fixture.are_well([0]);
+    assert_eq!(fixture.after(10), [2, 3]);
+    fixture.silent.clear();
+    assert_eq!(fixture.after(1), [1], "its wave has passed");
+    fixture.are_well([1, 2, 3]);
+    fixture.after(5);
+    assert_eq!(fixture.rollout.state, State::Done);
 }
 
 #[test]
-fn a_goal_that_nobody_tried_waits_for_a_canary_that_is_away() {
-    let mut field = Field::new(TWO, &["canary", "edge"]);
-    field.silent.insert(0);
-    assert_eq!(field.after(60), NOBODY);
-    assert_eq!(field.awaited(0), [0]);
-    field.silent.clear();
-    assert_eq!(field.after(0), [0]);
+fn untried_goal_waits_for_an_offline_canary() {
+    let mut fixture = Fixture::new(TWO, &["canary", "edge"]);
+    fixture.silent.insert(0);
+    assert_eq!(fixture.after(60), NONE);
+    assert_eq!(fixture.awaited(0), [0]);
+    fixture.silent.clear();
+    assert_eq!(fixture.after(0), [0]);
 }
 
 #[test]
-fn a_goal_that_nobody_tried_waits_for_a_canary_that_is_suspended() {
+fn untried_goal_waits_for_a_suspended_canary() {
     for offline in ["skip", "wait", "fail"] {
-        let mut field =
-            Field::new(&TWO.replacen('{', &format!(r#"{{"offline": "{offline}","#), 1), &["canary", "edge"]);
-        field.suspended.insert(0);
-        assert_eq!((field.after(60), field.awaited(0)), (vec![], vec![0]), "{offline}");
-        let mut without = Field { rollout: field.rollout.clone(), ..Field::new(TWO, &["canary", "edge"]) };
+        let mut fixture =
+            Fixture::new(&TWO.replacen('{', &format!(r#"{{"offline": "{offline}","#), 1), &["canary", "edge"]);
+        fixture.suspended.insert(0);
+        assert_eq!((fixture.after(60), fixture.awaited(0)), (vec![], vec![0]), "{offline}");
+        let mut without = Fixture { rollout: fixture.rollout.clone(), ..Fixture::new(TWO, &["canary", "edge"]) };
         without.suspended.insert(0);
         without.rollout.skipped.0.insert(0);
-        assert_eq!(without.after(0), [1], "{offline}: somebody left it out");
-        field.suspended.clear();
-        assert_eq!(field.after(0), [0], "{offline}");
+        assert_eq!(without.after(0), [1], "{offline}: the canary was skipped");
+        fixture.suspended.clear();
+        assert_eq!(fixture.after(0), [0], "{offline}");
     }
 }
 
 #[test]
-fn a_policy_can_wait_for_sites_that_are_away_or_count_them() {
-    let mut field = Field::new(r#"{"waves": [{}], "offline": "wait"}"#, &["edge", "edge"]);
-    field.silent.insert(0);
-    assert_eq!(field.after(0), [1]);
-    assert_eq!(field.awaited(0), [0]);
-    field.are_well([1]);
-    field.after(60);
-    assert_eq!(field.rollout.state, State::Running);
-    let mut field = Field::new(r#"{"waves": [{}], "offline": "fail"}"#, &["edge", "edge"]);
-    field.silent.insert(0);
-    assert_eq!(field.after(0), NOBODY);
-    assert_eq!(field.rollout.state, State::Failed(place(0)));
+fn offline_policy_can_wait_or_fail() {
+    let mut fixture = Fixture::new(r#"{"waves": [{}], "offline": "wait"}"#, &["edge", "edge"]);
+    fixture.silent.insert(0);
+    assert_eq!(fixture.after(0), [1]);
+    assert_eq!(fixture.awaited(0), [0]);
+    fixture.are_well([1]);
+    fixture.after(60);
+    assert_eq!(fixture.rollout.state, State::Running);
+    let mut fixture = Fixture::new(r#"{"waves": [{}], "offline": "fail"}"#, &["edge", "edge"]);
+    fixture.silent.insert(0);
+    assert_eq!(fixture.after(0), NONE);
+    assert_eq!(fixture.rollout.state, State::Failed(place(0)));
 }
 
 #[test]
-fn who_never_joined_holds_nobody_up_and_fails_nothing_whatever_the_policy_says() {
+fn unenrolled_cluster_neither_blocks_nor_fails() {
     for offline in ["skip", "wait", "fail"] {
         let policy = format!(r#"{{"waves": [{{}}], "offline": "{offline}"}}"#);
-        let mut field = Field::new(&policy, &["edge", "edge"]);
-        field.silent.insert(0);
-        field.unjoined.insert(0);
-        assert_eq!(field.after(0), [1], "{offline}");
-        field.are_well([1]);
-        field.after(1);
-        assert_eq!(field.rollout.state, State::Done, "{offline}");
-        (field.silent, field.unjoined) = (RoaringBitmap::new(), RoaringBitmap::new());
-        assert_eq!(field.after(1), [0], "{offline}: it gets it once it is there");
+        let mut fixture = Fixture::new(&policy, &["edge", "edge"]);
+        fixture.silent.insert(0);
+        fixture.unjoined.insert(0);
+        assert_eq!(fixture.after(0), [1], "{offline}");
+        fixture.are_well([1]);
+        fixture.after(1);
+        assert_eq!(fixture.rollout.state, State::Done, "{offline}");
+        (fixture.silent, fixture.unjoined) = (RoaringBitmap::new(), RoaringBitmap::new());
+        assert_eq!(fixture.after(1), [0], "{offline}: the cluster is updated once it enrolls");
     }
 }
 
 #[test]
-fn a_wave_waits_for_the_word_that_it_asks_for() {
+fn wave_waits_for_required_approval() {
     let policy = r#"{"waves": [{"selector": {"matchLabels": {"tier": "canary"}}}, {"approval": "required"}]}"#;
-    let mut field = Field::new(policy, &["canary", "edge"]);
-    field.after(0);
-    field.are_well([0]);
-    assert_eq!(field.after(0), NOBODY);
-    assert_eq!(field.why(1), Some(Wait::Approval { wave: 1 }));
-    field.rollout.approved.insert(1, Said::default());
-    assert_eq!(field.after(0), [1]);
+    let mut fixture = Fixture::new(policy, &["canary", "edge"]);
+    fixture.after(0);
+    fixture.are_well([0]);
+    assert_eq!(fixture.after(0), NONE);
+    assert_eq!(fixture.why(1), Some(Wait::Approval { wave: 1 }));
+    fixture.rollout.approved.insert(1, Said::default());
+    assert_eq!(fixture.after(0), [1]);
 }
 
 #[test]
-fn nobody_gets_later_what_its_wave_was_never_asked_for() {
+fn wave_of_offline_clusters_still_needs_approval() {
     let policy = r#"{"waves": [{"selector": {"matchLabels": {"tier": "canary"}}}, {"approval": "required"}]}"#;
-    let mut field = Field::new(policy, &["canary", "edge", "edge"]);
-    (field.silent, field.unjoined) = ([1, 2].into_iter().collect(), [2].into_iter().collect());
-    field.after(0);
-    field.are_well([0]);
-    field.after(60);
-    assert_eq!(field.see(|sight| stand(&field.rollout, sight, &place(1))).0, Stand::Approval);
-    (field.silent, field.unjoined) = (RoaringBitmap::new(), RoaringBitmap::new());
-    assert_eq!(field.after(1), NOBODY);
-    (field.silent, field.unjoined) = ([1, 2].into_iter().collect(), [2].into_iter().collect());
-    field.rollout.approved.insert(1, Said::default());
-    field.after(1);
-    assert_eq!(field.rollout.state, State::Done, "with the word nobody is waited for");
-    field.silent.clear();
-    assert_eq!(field.after(1), [1, 2]);
+    let mut fixture = Fixture::new(policy, &["canary", "edge", "edge"]);
+    (fixture.silent, fixture.unjoined) = ([1, 2].into_iter().collect(), [2].into_iter().collect());
+    fixture.after(0);
+    fixture.are_well([0]);
+    fixture.after(60);
+    assert_eq!(fixture.see(|sight| stand(&fixture.rollout, sight, &place(1))).0, Stand::Approval);
+    (fixture.silent, fixture.unjoined) = (RoaringBitmap::new(), RoaringBitmap::new());
+    assert_eq!(fixture.after(1), NONE);
+    (fixture.silent, fixture.unjoined) = ([1, 2].into_iter().collect(), [2].into_iter().collect());
+    fixture.rollout.approved.insert(1, Said::default());
+    fixture.after(1);
+    assert_eq!(fixture.rollout.state, State::Done, "after the approval, offline clusters are not waited for");
+    fixture.silent.clear();
+    assert_eq!(fixture.after(1), [1, 2]);
 }
 
 #[test]
-fn groups_go_one_after_another() {
+fn groups_run_in_sequence() {
     let policy = r#"{"waves": [{"groupBy": "tier", "soak": "5m"}]}"#;
-    let mut field = Field::new(policy, &["north", "south", "north"]);
-    assert_eq!(field.after(0), [0, 2]);
-    field.are_well([0, 2]);
-    assert_eq!(field.after(4), NOBODY);
-    assert_eq!(field.after(1), [1]);
+    let mut fixture = Fixture::new(policy, &["north", "south", "north"]);
+    assert_eq!(fixture.after(0), [0, 2]);
+    fixture.are_well([0, 2]);
+    assert_eq!(fixture.after(4), NONE);
+    assert_eq!(fixture.after(1), [1]);
 }
 
 #[test]
-fn a_few_are_chosen_by_name_and_stay_chosen() {
+fn take_selects_stable_clusters_by_name() {
     let policy = r#"{"waves": [{"take": 1}, {"take": "10%"}, {}]}"#;
-    let field = Field::new(policy, &["edge"; 20]);
-    let sizes = |field: &Field| field.see(|sight| sight.places.values().map(RoaringBitmap::len).collect::<Vec<_>>());
-    assert_eq!(sizes(&field), [1, 1, 18]);
-    let first = field.see(|sight| sight.places.get(&place(0)).cloned());
-    let again = Field::new(policy, &["edge"; 19]).see(|sight| sight.places.get(&place(0)).cloned());
+    let fixture = Fixture::new(policy, &["edge"; 20]);
+    let sizes =
+        |fixture: &Fixture| fixture.see(|inputs| inputs.places.values().map(RoaringBitmap::len).collect::<Vec<_>>());
+    assert_eq!(sizes(&fixture), [1, 1, 18]);
+    let first = fixture.see(|inputs| inputs.places.get(&place(0)).cloned());
+    let again = Fixture::new(policy, &["edge"; 19]).see(|inputs| inputs.places.get(&place(0)).cloned());
     assert!(first == again || first.unwrap().contains(19));
 }
 
 #[test]
-fn where_a_few_are_chosen_all_that_are_away_are_known_at_once() {
-    let mut field = Field::new(r#"{"waves": [{"take": 1, "soak": "5m"}, {}]}"#, &["edge"; 20]);
-    let first = field.see(|sight| sight.places[&place(0)].min().unwrap());
-    field.silent = (0..20).filter(|number| number % 2 == first % 2).collect();
-    let next = field.see(|sight| look(&field.rollout, sight));
-    assert!(next.steps.contains(&Step::Aside(Bits(field.silent.clone()))), "{:?}", next.steps);
+fn take_defers_all_offline_clusters_in_one_step() {
+    let mut fixture = Fixture::new(r#"{"waves": [{"take": 1, "soak": "5m"}, {}]}"#, &["edge"; 20]);
+    let first = fixture.see(|inputs| inputs.places[&place(0)].min().unwrap());
+    fixture.silent = (0..20).filter(|number| number % 2 == first % 2).collect();
+    let next = fixture.see(|inputs| look(&fixture.rollout, inputs));
+    assert!(next.steps.contains(&Step::Aside(Bits(fixture.silent.clone()))), "{:?}", next.steps);
 }
 
 #[test]
-fn nothing_new_begins_outside_a_window() {
+fn no_update_starts_outside_a_window() {
     let policy = r#"{"waves": [{"windows": "cluster"}]}"#;
-    let mut field = Field::new(policy, &["edge", "edge"]);
-    field.shut.insert(0);
-    assert_eq!(field.after(0), [1]);
-    assert_eq!(field.why(0), Some(Wait::Window));
-    field.shut = [1].into_iter().collect();
-    assert_eq!(field.after(0), [0], "what was begun is ended");
+    let mut fixture = Fixture::new(policy, &["edge", "edge"]);
+    fixture.shut.insert(0);
+    assert_eq!(fixture.after(0), [1]);
+    assert_eq!(fixture.why(0), Some(Wait::Window));
+    fixture.shut = [1].into_iter().collect();
+    assert_eq!(fixture.after(0), [0], "a started update continues outside its window");
 }
 
 #[test]
-fn time_does_not_run_while_another_bundle_must_come_first() {
-    let mut field = Field::new(r#"{"waves": [{}], "deadline": "15m"}"#, &["edge"]);
-    field.blocked.insert(0);
-    field.after(0);
-    field.after(60);
-    field.blocked.clear();
-    field.after(1);
-    field.after(14);
-    assert_eq!(field.rollout.state, State::Running);
-    field.after(1);
-    assert_eq!(field.rollout.state, State::Failed(place(0)));
+fn deadline_does_not_run_while_a_dependency_blocks() {
+    let mut fixture = Fixture::new(r#"{"waves": [{}], "deadline": "15m"}"#, &["edge"]);
+    fixture.blocked.insert(0);
+    fixture.after(0);
+    fixture.after(60);
+    fixture.blocked.clear();
+    fixture.after(1);
+    fixture.after(14);
+    assert_eq!(fixture.rollout.state, State::Running);
+    fixture.after(1);
+    assert_eq!(fixture.rollout.state, State::Failed(place(0)));
 }
 
 #[test]
-fn what_the_guard_holds_keeps_its_wave_open_and_what_is_left_alone_does_not() {
-    let mut field = Field::new(TWO, &["canary", "canary", "edge"]);
-    (field.held, field.left_alone) = ([0].into_iter().collect(), [1].into_iter().collect());
-    assert_eq!(field.after(60), NOBODY);
-    field.held.clear();
-    assert_eq!(field.after(0), [0]);
-    field.are_well([0]);
-    assert_eq!(field.after(10), [2]);
+fn held_clusters_block_their_wave_and_excluded_ones_do_not() {
+    let mut fixture = Fixture::new(TWO, &["canary", "canary", "edge"]);
+    (fixture.held, fixture.left_alone) = ([0].into_iter().collect(), [1].into_iter().collect());
+    assert_eq!(fixture.after(60), NONE);
+    fixture.held.clear();
+    assert_eq!(fixture.after(0), [0]);
+    fixture.are_well([0]);
+    assert_eq!(fixture.after(10), [2]);
 }
 
 #[test]
-fn an_impaired_hub_calls_nobody_silent_and_begins_nothing() {
-    let mut field = Field::new(r#"{"waves": [{"maxConcurrent": 1}]}"#, &["edge", "edge"]);
-    field.after(0);
-    field.are_well([0]);
-    (field.silent, field.is_impaired) = ((0..2).collect(), true);
-    assert_eq!(field.after(60), NOBODY);
-    assert!(field.rollout.failed.is_empty() && field.rollout.late.is_empty());
-    (field.silent, field.is_impaired) = (RoaringBitmap::new(), false);
-    assert_eq!(field.after(0), [1]);
+fn impaired_hub_starts_and_fails_nothing() {
+    let mut fixture = Fixture::new(r#"{"waves": [{"maxConcurrent": 1}]}"#, &["edge", "edge"]);
+    fixture.after(0);
+    fixture.are_well([0]);
+    (fixture.silent, fixture.is_impaired) = ((0..2).collect(), true);
+    assert_eq!(fixture.after(60), NONE);
+    assert!(fixture.rollout.failed.is_empty() && fixture.rollout.late.is_empty());
+    (fixture.silent, fixture.is_impaired) = (RoaringBitmap::new(), false);
+    assert_eq!(fixture.after(0), [1]);
 }
 
 #[test]
 fn clusters_that_match_no_wave_come_last() {
     let policy = r#"{"waves": [{"selector": {"matchLabels": {"tier": "canary"}}}]}"#;
-    let mut field = Field::new(policy, &["edge", "canary"]);
-    assert_eq!(field.after(0), [1]);
-    field.are_well([1]);
-    assert_eq!(field.after(0), [0]);
+    let mut fixture = Fixture::new(policy, &["edge", "canary"]);
+    assert_eq!(fixture.after(0), [1]);
+    fixture.are_well([1]);
+    assert_eq!(fixture.after(0), [0]);
 }
 
 #[test]
-fn whoever_changes_its_wave_soaks_with_the_new_one() {
-    let mut field = Field::new(TWO, &["canary", "edge", "edge"]);
-    assert_eq!(field.after(0), [0]);
-    field.are_well([0]);
-    assert_eq!(field.after(10), [1, 2]);
-    field.are_well([1, 2]);
-    field.after(4);
-    field.labels[0].insert("tier".into(), "edge".into());
-    field.after(1);
-    assert_eq!(field.rollout.state, State::Running, "nobody says how long it has been well");
-    field.after(5);
-    assert_eq!(field.rollout.state, State::Done);
+fn cluster_that_changes_wave_soaks_with_the_new_one() {
+    let mut fixture = Fixture::new(TWO, &["canary", "edge", "edge"]);
+    assert_eq!(fixture.after(0), [0]);
+    fixture.are_well([0]);
+    assert_eq!(fixture.after(10), [1, 2]);
+    fixture.are_well([1, 2]);
+    fixture.after(4);
+    fixture.labels[0].insert("tier".into(), "edge".into());
+    fixture.after(1);
+    assert_eq!(fixture.rollout.state, State::Running, "the soak restarts with the new member");
+    fixture.after(5);
+    assert_eq!(fixture.rollout.state, State::Done);
 }

@@ -1,4 +1,4 @@
-//! Which wave a cluster is in: the first that it matches, and within it the group of its label.
+//! Assigns each cluster to the first wave that it matches, and within that wave to the group for its label value.
 
 use std::collections::BTreeMap;
 
@@ -7,33 +7,30 @@ use roaring::RoaringBitmap;
 
 use crate::source::catalog::Amount;
 use crate::source::catalog::spec::RolloutPolicySpec;
-use crate::state::rollout::Place;
+use crate::state::rollout::{Place, title};
 
-/// A cluster as waves see it.
+/// The attributes of a cluster that decide its wave.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
-    /// Its number.
     pub number: u32,
-    /// Its name.
     pub name: &'a str,
-    /// Its labels.
     pub labels: &'a BTreeMap<String, String>,
-    /// Whether it was silent when its turn came: a wave that takes only some takes others first.
+    /// Whether it was offline during its wave. A wave with `take` prefers other clusters.
     pub is_aside: bool,
 }
 
-/// The clusters of each place that has any.
+/// The clusters of each non-empty group.
 pub type Places = BTreeMap<Place, RoaringBitmap>;
 
-/// The clusters of each wave that has any, by its place in the policy.
+/// The clusters of each non-empty wave, by wave index.
 pub type Waves = BTreeMap<u32, RoaringBitmap>;
 
-/// Takes the groups of each wave together.
+/// Merges the groups of each wave.
 #[must_use]
-pub fn by_wave(places: &Places) -> Waves {
+pub fn by_wave(groups: &Places) -> Waves {
     let mut waves = Waves::new();
-    for (place, members) in places {
-        *waves.entry(place.wave).or_default() |= members;
+    for (wave_group, members) in groups {
+        *waves.entry(wave_group.wave).or_default() |= members;
     }
     waves
 }
@@ -41,31 +38,39 @@ pub fn by_wave(places: &Places) -> Waves {
 /// Puts every cluster into the first wave that it matches.
 #[must_use]
 pub fn places(policy: &RolloutPolicySpec, clusters: &[Candidate<'_>]) -> Places {
-    let mut places = Places::new();
-    let mut left: Vec<Candidate<'_>> = clusters.to_vec();
-    for (at, wave) in (0..).zip(&policy.waves) {
+    let mut groups = Places::new();
+    let mut remaining: Vec<Candidate<'_>> = clusters.to_vec();
+    for (index, wave) in (0..).zip(&policy.waves) {
         let (mut matching, rest): (Vec<_>, Vec<_>) =
-            left.into_iter().partition(|cluster| wave.selector.matches(cluster.labels));
-        left = rest;
+            remaining.into_iter().partition(|cluster| wave.selector.matches(cluster.labels));
+        remaining = rest;
         if let Some(take) = wave.take {
             let count = usize::try_from(at_least_one(take, matching.len() as u64)).unwrap_or(usize::MAX);
-            // By digest: a canary is not the same corner of every alphabet, and one that joins displaces one at most.
+            // Sort by name digest, so that canaries are not always the first names in the alphabet and a new cluster
+            // displaces at most one.
             matching.sort_by_cached_key(|cluster| (cluster.is_aside, Digest::of(cluster.name.as_bytes())));
-            left.extend(matching.split_off(count.min(matching.len())));
+            remaining.extend(matching.split_off(count.min(matching.len())));
         }
         for cluster in matching {
             let group = wave.group_by.as_ref().and_then(|label| cluster.labels.get(label)).cloned().unwrap_or_default();
-            places.entry(Place { wave: at, group }).or_default().insert(cluster.number);
+            groups.entry(Place { wave: index, group }).or_default().insert(cluster.number);
         }
     }
-    let behind = Place { wave: u32::try_from(policy.waves.len()).unwrap_or(u32::MAX), group: String::new() };
-    if !left.is_empty() {
-        places.entry(behind).or_default().extend(left.iter().map(|cluster| cluster.number));
+    let unmatched = Place { wave: u32::try_from(policy.waves.len()).unwrap_or(u32::MAX), group: String::new() };
+    if !remaining.is_empty() {
+        groups.entry(unmatched).or_default().extend(remaining.iter().map(|cluster| cluster.number));
     }
-    places
+    groups
 }
 
-/// What an amount is of some clusters, where none would mean that nothing ever moves.
+/// Names a group in a message: `wave "canary"`, or `wave 2` if the wave has no name.
+#[must_use]
+pub fn wave_label(policy: &RolloutPolicySpec, group: &Place) -> String {
+    let is_named = policy.waves.get(group.wave as usize).is_some_and(|wave| wave.name.is_some());
+    if is_named { format!("wave \"{}\"", title(policy, group)) } else { title(policy, group) }
+}
+
+/// Resolves a count or percentage to at least 1, because 0 would stall the rollout.
 #[must_use]
 pub fn at_least_one(amount: Amount, total: u64) -> u64 {
     amount.of(total).max(1)

@@ -1,133 +1,104 @@
-//! What operators do.
+//! Operator requests, as stored in the log.
 
 use proto_model::Digest;
 use serde::{Deserialize, Serialize};
 
 use super::Token;
 
-/// What an operator did, recorded with who and why.
+/// An audited request from an operator.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Act {
     /// The client's request id: a repetition returns the first result.
     pub request: String,
-    /// Who: the name in the operator's certificate.
+    /// The name in the operator's certificate.
     pub who: String,
-    /// Why, in the operator's words.
     pub why: String,
-    /// What.
     pub deed: Deed,
 }
 
-/// What operators can do.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Deed {
-    /// A join token was made.
+    /// Creates a join token.
     CreateToken(Token),
-    /// A token for a new replica of the hub was made.
+    /// Creates a join token for a hub replica.
     CreateReplicaToken {
-        /// Public name of the token.
         id: String,
-        /// SHA-256 of its secret.
+        /// SHA-256 of the secret.
         secret: Digest,
-        /// End of its life, milliseconds since 1970.
         expires_unix_millis: u64,
     },
-    /// A replica of the hub was removed.
+    /// Records the removal of a hub replica.
     RemoveReplica(u64),
-    /// A cluster is forgotten at once; what runs there stays, with our marks on it.
+    /// Drops a cluster's record immediately. Its objects stay, with their owner labels.
     RemoveCluster(String),
-    /// A cluster leaves the fleet: it lets go of what it runs, and then it is forgotten.
+    /// Removes a cluster gracefully: its spoke releases all bundles before the record is dropped.
     Leave {
-        /// Name of the cluster.
         cluster: String,
-        /// Whether its objects are deleted, as far as the guard lets them go; else they stay without our marks.
+        /// Whether objects are deleted, subject to the deletion guard. Otherwise they stay and lose their owner labels.
         deletes_objects: bool,
     },
-    /// A bundle in a cluster, or the whole cluster, is left alone for a while.
+    /// Suspends one bundle in a cluster, or the whole cluster.
     Suspend {
-        /// Name of the cluster.
         cluster: String,
         /// Full name of the bundle; `None`: the whole cluster.
         bundle: Option<String>,
-        /// For how long, in milliseconds.
         span_millis: u64,
     },
-    /// The hub was written into a backup, its keys with it.
+    /// Records that a backup, which includes the hub's keys, was taken.
     Backup,
-    /// A hub that was recovered decides again.
+    /// Lets a recovered hub change assignments again.
     ResumeHub,
-    /// A suspension ends before its time.
+    /// Ends a suspension early.
     Resume {
-        /// Name of the cluster.
         cluster: String,
         /// Full name of the bundle; `None`: the whole cluster.
         bundle: Option<String>,
     },
-    /// The cluster behind a name is another one from now on.
+    /// Lets a different cluster enroll under this name.
     ReplaceCluster(String),
-    /// The certificate of a cluster is worth nothing any more.
+    /// Revokes a cluster's certificates.
     RevokeCluster(String),
-    /// A rewind of a source is meant.
-    ApproveRewind {
-        /// Name of the source.
-        source: String,
-        /// The commit that may become its head.
-        commit: String,
-    },
-    /// Somebody steers a rollout.
+    /// Accepts a commit that does not descend from the source's accepted head.
+    ApproveRewind { source: String, commit: String },
     Rollout {
-        /// Full name of the bundle.
         bundle: String,
-        /// Names the goal of the rollout that was shown; another one is left alone.
+        /// Digest of the goal that the operator reviewed. The action is refused for any other.
         goal: Digest,
-        /// What is wanted of it.
         order: Order,
     },
-    /// Deletions that the guard holds may go.
+    /// Approves the deletions that the guard holds.
     ApproveDeletions {
-        /// Full name of the bundle.
         bundle: String,
-        /// Names what was shown, `check::held_digest`; anything else is not approved.
+        /// The [`held_digest`](crate::state::held_digest) of the deletions that the operator reviewed.
         shown: Digest,
     },
 }
 
-/// What somebody wants of a rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Order {
-    /// Nobody else is given the goal for now.
+    /// Starts no further clusters.
     Pause,
-    /// It goes on, whatever failed so far.
+    /// Continues after a pause or despite failures.
     Resume,
-    /// A wave may begin.
     Approve {
-        /// The wave, by its place in the policy.
+        /// Index in the policy.
         wave: u32,
     },
-    /// A cluster that failed, or all of them, are waited for anew; or what was aborted begins again.
-    Retry {
-        /// Name of the cluster.
-        cluster: Option<String>,
-    },
-    /// A cluster is left out.
-    Skip {
-        /// Name of the cluster.
-        cluster: String,
-    },
-    /// It ends where it is, and what it brought is not tried again by itself.
+    /// Gives one or all failed clusters a new deadline, or restarts an aborted rollout.
+    Retry { cluster: Option<String> },
+    /// Excludes a cluster from this rollout.
+    Skip { cluster: String },
+    /// Stops the rollout. Its content is not retried automatically.
     Abort,
-    /// It gives way to what waits for its end.
+    /// Stops the rollout and starts the queued one.
     Supersede,
-    /// Soak, windows and budgets do not count.
+    /// Ignores soaks, windows and failure budgets.
     Expedite,
-    /// All clusters go back to an older release, and stay there whatever Git wants.
-    RollBack {
-        /// Its address.
-        to: Digest,
-    },
-    /// They follow Git again.
+    /// Returns all clusters to an older release and pins it, whatever Git says.
+    RollBack { to: Digest },
+    /// Follows Git again after a rollback.
     Unpin,
 }

@@ -1,11 +1,11 @@
-//! What takes effect whole or not at all, whatever its size, and what is never taken back.
+//! Tests of entry size limits, atomic publishes, and the lifetime of approvals and sources.
 
 use super::*;
 
-/// All entries that wait, one by one.
+/// Applies all queued entries and returns them.
 fn entries(hub: &mut Hub) -> Vec<Entry> {
     let mut out = Vec::new();
-    while let Some(next) = hub.waiting.next(&hub.fleet, &hub.world, &Guard::default(), hub.now) {
+    while let Some(next) = hub.waiting.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now) {
         assert_eq!(next.complaints, []);
         hub.fleet.apply(&next.entry).unwrap();
         out.push(next.entry);
@@ -18,7 +18,7 @@ fn labels(name: &str) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn a_large_fleet_fits_its_entries() {
+fn large_fleet_stays_within_entry_limits() {
     let mut hub = Hub::new(&[]);
     let declared: BTreeMap<_, _> =
         (0..1_000).map(|n| format!("cluster-{n}")).map(|name| (name.clone(), labels(&name))).collect();
@@ -27,7 +27,7 @@ fn a_large_fleet_fits_its_entries() {
         assert!(entries(&mut hub).iter().all(|entry| entry.encode().len() <= limits::ENTRY_BYTES_MAX));
     }
     assert_eq!(hub.fleet.clusters.len(), 1_000);
-    let pair = hub.world.variant("ConfigMap", &names(6));
+    let pair = hub.facts.variant("ConfigMap", &names(6));
     let long = "b".repeat(50);
     let bundles: Vec<String> = (0..150).map(|n| format!("{long}-{n}")).collect();
     let wanted: Vec<(&str, Pair)> = bundles.iter().map(|name| (&**name, pair)).collect();
@@ -37,7 +37,7 @@ fn a_large_fleet_fits_its_entries() {
     }
     assert!(entries(&mut hub).iter().all(|entry| entry.encode().len() <= limits::ENTRY_BYTES_MAX));
     assert!(hub.fleet.bundles.values().all(|bundle| bundle.is_at_goal() && bundle.assigned.len() == 1_000));
-    // A report of every bundle in a few clusters, then nothing is left in Git.
+    // Report every bundle in a few clusters, then remove everything from Git.
     let report = hub.a_report(&pair);
     for bundle in &bundles {
         for cluster in 0..5 {
@@ -62,14 +62,14 @@ fn a_large_fleet_fits_its_entries() {
 }
 
 #[test]
-fn many_that_join_while_something_is_tried_fit_its_entries() {
-    let (mut paced, first) = rollout::Paced::new(rollout::CANARY);
-    let two = paced.publish("c2", 3);
-    let hub = &mut paced.hub;
+fn many_fallbacks_stay_within_entry_limits() {
+    let (mut fixture, first) = rollout::RolloutFixture::new(rollout::CANARY);
+    let two = fixture.publish("c2", 3);
+    let hub = &mut fixture.hub;
     let names: Vec<String> =
         ["a", "b", "c"].map(str::to_owned).into_iter().chain((0..1_000).map(|n| format!("d{n}"))).collect();
     hub.declare(&names.iter().map(String::as_str).collect::<Vec<_>>());
-    // Each has variables of its own.
+    // Each new cluster has its own variables.
     let own = |known: &Cluster| match known.number {
         0..3 => two.variables,
         number => Digest::of(&number.to_be_bytes()),
@@ -88,8 +88,8 @@ fn many_that_join_while_something_is_tried_fit_its_entries() {
 }
 
 #[test]
-fn sets_of_clusters_of_any_size_are_read_back() {
-    // Spread out, so that they are stored one by one.
+fn large_cluster_sets_round_trip() {
+    // Use every other number, so that the set cannot be stored as ranges.
     let clusters = command::Bits((0..60_000).filter(|number| number % 2 == 0).collect());
     let moves = command::BundleMoves { bundle: "main/web".into(), clusters, ..Default::default() };
     let entry = Entry { parent: 0, at_unix_millis: 0, commands: vec![Command::Move(moves)] };
@@ -97,28 +97,28 @@ fn sets_of_clusters_of_any_size_are_read_back() {
 }
 
 #[test]
-fn a_publish_that_lost_a_part_changes_nothing() {
+fn publish_with_a_missing_part_changes_nothing() {
     let mut hub = Hub::new(&["a", "b"]);
-    let pair = hub.world.variant("ConfigMap", &names(2));
+    let pair = hub.facts.variant("ConfigMap", &names(2));
     hub.publish("c1", &[("web", pair)]);
-    let other = hub.world.variant("ConfigMap", &names(3));
+    let other = hub.facts.variant("ConfigMap", &names(3));
     let mut commands = hub.commands("c2", &[("web", other)], &["a", "b"]);
     assert!(matches!(commands.remove(0), Command::Goal(_)));
     let before = hub.fleet.clone();
     let entry = Entry { parent: before.revision, at_unix_millis: 0, commands };
-    assert!(hub.fleet.apply(&entry).is_err(), "a goal that is not whole would read as a removal");
+    assert!(hub.fleet.apply(&entry).is_err(), "a partial goal would look like a removal");
     assert_eq!(hub.fleet, before);
 }
 
 #[test]
-fn a_bundle_that_is_wanted_again_outlives_the_word_that_it_is_gone() {
+fn readded_bundle_survives_a_late_removal_report() {
     let mut hub = Hub::new(&["a"]);
-    let pair = hub.world.variant("ConfigMap", &names(2));
+    let pair = hub.facts.variant("ConfigMap", &names(2));
     hub.publish("c1", &[("web", pair)]);
     hub.publish("c2", &[]);
     hub.approve("web", "r1");
     assert!(hub.bundle("web").removing.contains(0));
-    // The report and the publish are folded into one entry.
+    // The report and the publish share one entry.
     let gone = Report { variant: None, objects: 0, generation: hub.generation("a"), ..hub.a_report(&pair) };
     for command in hub.commands("c3", &[("web", pair)], &["a"]) {
         hub.waiting.push(command);
@@ -129,20 +129,20 @@ fn a_bundle_that_is_wanted_again_outlives_the_word_that_it_is_gone() {
 }
 
 #[test]
-fn an_approval_ends_with_what_was_shown() {
+fn approval_covers_only_the_reviewed_moves() {
     let mut hub = Hub::new(&["a", "b"]);
-    let pair = hub.world.variant("ConfigMap", &names(2));
+    let pair = hub.facts.variant("ConfigMap", &names(2));
     hub.publish("c1", &[("web", pair)]);
     hub.publish("c2", &[]);
     let known = hub.bundle("web");
-    let shown = guard::held_digest(&guard::held(&hub.fleet, &known));
-    // What is held changes before the word is given.
+    let shown = held_digest(&held(&hub.fleet, &known));
+    // The held moves change before the approval.
     hub.publish_to("c3", &[("web", pair)], &["a"]);
-    let deed = Deed::ApproveDeletions { bundle: "main/web".into(), shown };
-    assert!(apply(&mut hub.fleet, operator("r1", deed)).is_err());
-    // And after it, before the move is made.
+    let action = Deed::ApproveDeletions { bundle: "main/web".into(), shown };
+    assert!(apply(&mut hub.fleet, operator("r1", action)).is_err());
+    // They change after the approval, before the move.
     let known = hub.bundle("web");
-    let shown = guard::held_digest(&guard::held(&hub.fleet, &known));
+    let shown = held_digest(&held(&hub.fleet, &known));
     apply(&mut hub.fleet, operator("r2", Deed::ApproveDeletions { bundle: "main/web".into(), shown })).unwrap();
     assert_eq!(hub.bundle("web").approved.len(), 1);
     for command in hub.commands("c4", &[("web", pair)], &["a", "b"]) {
@@ -150,22 +150,22 @@ fn an_approval_ends_with_what_was_shown() {
     }
     assert!(hub.bundle("web").approved.is_empty());
     hub.publish_to("c5", &[("web", pair)], &["a"]);
-    assert!(hub.bundle("web").held.contains_key(&1), "held anew, and shown anew");
+    assert!(hub.bundle("web").held.contains_key(&1), "held again for a new review");
 }
 
 #[test]
-fn a_rewind_that_was_approved_is_followed_once() {
+fn rewind_approval_is_used_once() {
     let mut hub = Hub::new(&["a"]);
-    let pair = hub.world.variant("ConfigMap", &names(2));
+    let pair = hub.facts.variant("ConfigMap", &names(2));
     hub.publish_to("c2", &[("web", pair)], &["a"]);
     let rewind = |commit: &str| Command::Rewind { source: "main".into(), commit: commit.into() };
     let approve = Deed::ApproveRewind { source: "main".into(), commit: "c1".into() };
     apply(&mut hub.fleet, rewind("c1")).unwrap();
     apply(&mut hub.fleet, operator("r1", approve)).unwrap();
-    // The accepted head once more, for a cluster that left: the word stands.
+    // Publishing the accepted head again, after a cluster was removed, keeps the approval.
     hub.publish_to("c2", &[("web", pair)], &[]);
     assert!(hub.fleet.sources["main"].rewind.as_ref().unwrap().approved);
-    // The source came back to the accepted head by itself: the next rewind is another one.
+    // The ref returned to the accepted head, so the next rewind needs a new approval.
     apply(&mut hub.fleet, rewind("c2")).unwrap();
     assert_eq!(hub.fleet.sources["main"].rewind, None);
     apply(&mut hub.fleet, rewind("c1")).unwrap();
@@ -173,9 +173,9 @@ fn a_rewind_that_was_approved_is_followed_once() {
 }
 
 #[test]
-fn a_source_is_forgotten_once_nothing_of_it_is_left() {
+fn source_is_dropped_only_without_bundles() {
     let mut hub = Hub::new(&["a"]);
-    let pair = hub.world.variant("ConfigMap", &names(2));
+    let pair = hub.facts.variant("ConfigMap", &names(2));
     hub.publish_to("c1", &[("web", pair)], &["a"]);
     let forget = |source: &str| Command::Forget { source: source.into() };
     assert!(apply(&mut hub.fleet, forget("main")).is_err(), "its bundle is still there");
@@ -190,9 +190,9 @@ fn a_source_is_forgotten_once_nothing_of_it_is_left() {
 }
 
 #[test]
-fn a_source_that_is_read_from_another_place_forgets_its_head_and_says_so() {
+fn changed_source_url_discards_the_head_and_is_audited() {
     let mut hub = Hub::new(&["a"]);
-    let pair = hub.world.variant("ConfigMap", &names(2));
+    let pair = hub.facts.variant("ConfigMap", &names(2));
     hub.publish_to("c1", &[("web", pair)], &["a"]);
     let from = |url: &str| {
         let (source, url) = ("main".into(), url.into());
@@ -204,5 +204,5 @@ fn a_source_that_is_read_from_another_place_forgets_its_head_and_says_so() {
     apply(&mut hub.fleet, from("/elsewhere")).unwrap();
     assert_eq!(hub.fleet.sources["main"].head, None);
     assert!(hub.fleet.audit.back().unwrap().what.contains("c1"), "{:?}", hub.fleet.audit);
-    assert_eq!(hub.bundle("web").goal.len(), 1, "what clusters should run stays until the new head says otherwise");
+    assert_eq!(hub.bundle("web").goal.len(), 1, "goals stay until a new head is published");
 }

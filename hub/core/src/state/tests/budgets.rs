@@ -1,64 +1,64 @@
-//! What is counted together: objects that go within a day, and clusters that are under way at a time.
+//! Tests of shared limits: deletions per day and concurrent clusters.
 
-use super::rollout::Paced;
+use super::rollout::RolloutFixture;
 use super::*;
 use crate::state::command::Order;
 
 const HOUR: u64 = 3_600_000;
 
 #[test]
-fn what_each_bundle_may_lose_is_summed_over_the_fleet_and_over_a_day() {
+fn deletions_are_summed_over_the_fleet_and_a_day() {
     let mut hub = Hub::new(&["a"]);
-    let [ten, six] = [10, 6].map(|count| ["ConfigMap", "Secret"].map(|kind| hub.world.variant(kind, &names(count))));
+    let [ten, six] = [10, 6].map(|count| ["ConfigMap", "Secret"].map(|kind| hub.facts.variant(kind, &names(count))));
     hub.publish("c1", &[("x", ten[0]), ("y", ten[1])]);
     hub.publish("c2", &[("x", six[0]), ("y", ten[1])]);
-    assert!(hub.bundle("x").is_at_goal(), "four may go");
+    assert!(hub.bundle("x").is_at_goal(), "four deletions are allowed");
     hub.publish("c3", &[("x", six[0]), ("y", six[1])]);
     assert_eq!(hub.bundle("y").held[&0].objects, 4, "four more are too many for one day");
-    for (hours, goes) in [(22, false), (3, true)] {
+    for (hours, is_allowed) in [(22, false), (3, true)] {
         hub.now += hours * HOUR;
         hub.waiting.plan_all();
         hub.run();
-        assert_eq!(hub.bundle("y").is_at_goal(), goes, "{hours} hours later");
+        assert_eq!(hub.bundle("y").is_at_goal(), is_allowed, "{hours} hours later");
     }
 }
 
 #[test]
-fn a_way_back_has_as_many_under_way_at_a_time_as_the_way_there() {
-    let (mut paced, first) = Paced::new(r#"{"waves": [{"maxConcurrent": 1}]}"#);
-    let release = paced.hub.bundle("web").releases[0].release;
-    let two = paced.publish("c2", 3);
+fn rollback_respects_max_concurrent() {
+    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 1}]}"#);
+    let release = fixture.hub.bundle("web").releases[0].release;
+    let two = fixture.publish("c2", 3);
     for count in 1..=3 {
-        let have: Vec<String> = paced.have(two).into_iter().map(str::to_owned).collect();
+        let have: Vec<String> = fixture.have(two).into_iter().map(str::to_owned).collect();
         assert_eq!(have.len(), count);
-        have.iter().for_each(|cluster| paced.is_well(cluster, two));
+        have.iter().for_each(|cluster| fixture.is_well(cluster, two));
     }
-    paced.order(Order::RollBack { to: release }).unwrap();
+    fixture.order(Order::RollBack { to: release }).unwrap();
     for count in 1..=3 {
-        let have: Vec<String> = paced.have(first).into_iter().map(str::to_owned).collect();
-        assert_eq!(have.len(), count, "{:?}", paced.rollout());
-        have.iter().for_each(|cluster| paced.is_well(cluster, first));
+        let have: Vec<String> = fixture.have(first).into_iter().map(str::to_owned).collect();
+        assert_eq!(have.len(), count, "{:?}", fixture.rollout());
+        have.iter().for_each(|cluster| fixture.is_well(cluster, first));
     }
 }
 
 #[test]
-fn who_was_unhealthy_before_takes_no_slot() {
-    let (mut paced, first) = Paced::new(r#"{"waves": [{"maxConcurrent": 1}]}"#);
+fn previously_unhealthy_cluster_takes_no_slot() {
+    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 1}]}"#);
     let degraded = Report {
         bundle: "main/web".into(),
-        generation: paced.hub.generation("b"),
+        generation: fixture.hub.generation("b"),
         health: Health::Degraded,
-        ..paced.hub.a_report(&first)
+        ..fixture.hub.a_report(&first)
     };
-    paced.hub.waiting.report("b".into(), paced.hub.session("b"), degraded);
-    paced.hub.run();
-    let two = paced.publish("c2", 3);
-    assert_eq!(paced.hub.bundle("web").health(1), Health::Degraded, "b");
-    assert_eq!(paced.have(two), ["a"], "there is one slot, and a has it");
+    fixture.hub.waiting.report("b".into(), fixture.hub.session("b"), degraded);
+    fixture.hub.run();
+    let two = fixture.publish("c2", 3);
+    assert_eq!(fixture.hub.bundle("web").health(1), Health::Degraded, "b");
+    assert_eq!(fixture.have(two), ["a"], "there is one slot, and a has it");
 }
 
 #[test]
-fn a_stateful_set_and_a_bundle_s_last_workload_need_approval() {
+fn stateful_set_and_last_workload_need_approval() {
     let is_held = |before: &[(&str, &str)], after: &[(&str, &str)]| {
         let mut hub = Hub::new(&["a"]);
         for (commit, workloads) in [("c1", before), ("c2", after)] {
@@ -68,7 +68,7 @@ fn a_stateful_set_and_a_bundle_s_last_workload_need_approval() {
                 name: name.into(),
             };
             let workloads = workloads.iter().map(|(kind, name)| identity("apps/v1", *kind, name));
-            let pair = hub.world.of(workloads.chain([identity("v1", "Service", "web")]).collect());
+            let pair = hub.facts.of(workloads.chain([identity("v1", "Service", "web")]).collect());
             hub.publish(commit, &[("web", pair)]);
         }
         !hub.fleet.bundles["main/web"].held.is_empty()

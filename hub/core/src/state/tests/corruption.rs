@@ -1,13 +1,13 @@
-//! What lies on disk may be damaged: it is refused, or means something, and never ends the process.
+//! Property tests: a damaged entry or snapshot is either rejected or valid, and never causes a panic.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// A hub that has seen a bit of everything, and entries that fit it.
+/// A hub with varied state, and entries that apply to it.
 fn hub() -> (Hub, Vec<Entry>) {
     let mut hub = Hub::new(&["a", "b"]);
-    let pairs = [3, 1].map(|count| hub.world.variant("ConfigMap", &names(count)));
+    let pairs = [3, 1].map(|count| hub.facts.variant("ConfigMap", &names(count)));
     hub.publish("c1", &[("web", pairs[0])]);
     hub.report("a", "web", 1, Some(pairs[0]));
     let admits = Token { names: vec!["*".into()], ..token(9) };
@@ -44,7 +44,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_damaged_entry_is_refused_or_means_something(
+    fn damaged_entry_is_rejected_or_valid(
         at in any::<prop::sample::Index>(),
         byte in any::<u8>(),
         cut in any::<Option<prop::sample::Index>>(),
@@ -63,7 +63,7 @@ proptest! {
                 let mut damaged = fleet.clone();
                 let before = damaged.clone();
                 if damaged.apply(&read).is_err() {
-                    prop_assert_eq!(&damaged, &before, "refused, and something took effect");
+                    prop_assert_eq!(&damaged, &before, "a refused entry changed the state");
                 }
             }
             fleet.apply(&entry).unwrap();
@@ -71,7 +71,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_snapshot_is_refused_or_means_something(at in any::<prop::sample::Index>(), byte in any::<u8>()) {
+    fn damaged_snapshot_is_rejected_or_valid(at in any::<prop::sample::Index>(), byte in any::<u8>()) {
         let (hub, entries) = hub();
         let mut bytes = hub.fleet.encode();
         let place = at.index(bytes.len());
@@ -84,7 +84,7 @@ proptest! {
             for cluster in clusters {
                 let _ = read.entries(&cluster, |_| None);
             }
-            let _ = crate::planner::plan(&mut crate::planner::Survey::default(), &read, &hub.world, &Guard::default(), &crate::planner::Around::default(), read.bundles.keys());
+            let _ = crate::planner::plan(&mut crate::planner::Survey::default(), &read, &hub.facts, &Guard::default(), &crate::planner::Around::default(), read.bundles.keys());
         }
     }
 }

@@ -1,16 +1,16 @@
-//! What a rollout makes of goals that change under it, and of operators who meet it in odd states.
+//! Tests of goals that change during a rollout, and of operator actions in unusual states.
 
 use proto_model::Permit;
 
-use super::rollout::{CANARY, Paced};
+use super::rollout::{CANARY, RolloutFixture};
 use super::*;
 use crate::state::command::{Counted, Order, Recounted};
 use crate::state::rollout::State;
 
 const ALL: [&str; 3] = ["a", "b", "c"];
 
-impl Paced {
-    /// Publishes what each of some clusters should have.
+impl RolloutFixture {
+    /// Publishes a different pair for each set of clusters.
     fn publish_each(&mut self, commit: &str, wanted: &[(Pair, &[&str])]) {
         let number = |name: &&str| self.hub.fleet.clusters[*name].number;
         let goal = wanted.iter().map(|(pair, names)| (*pair, names.iter().map(number).collect())).collect();
@@ -30,7 +30,7 @@ impl Paced {
     }
 }
 
-/// The cluster that a wave takes where it takes one, and the others.
+/// The cluster that `take: 1` selects, and the others.
 fn canary() -> (&'static str, Vec<&'static str>) {
     let mut all = ALL;
     all.sort_by_key(|cluster| Digest::of(cluster.as_bytes()));
@@ -42,441 +42,441 @@ fn with(pair: Pair, variables: &[u8]) -> Pair {
 }
 
 #[test]
-fn what_nobody_tried_skips_no_wave_that_had_nothing_to_do() {
+fn new_content_does_not_skip_a_wave_that_had_no_changes() {
     let policy = r#"{"waves": [{"take": 1, "soak": "10m"}, {"approval": "required"}], "offline": "wait"}"#;
-    let (mut paced, first) = Paced::new(policy);
+    let (mut fixture, first) = RolloutFixture::new(policy);
     let (canary, others) = canary();
-    paced.silent(&others);
-    // One region's variables: its wave is agreed to, and nobody of it is there.
-    paced.publish_each("c2", &[(first, &[canary]), (with(first, b"new"), &others)]);
-    paced.order(Order::Approve { wave: 1 }).unwrap();
-    let three = paced.publish("c3", 4);
-    paced.silent(&[]);
-    assert_eq!(paced.have(three), [canary]);
-    paced.is_well(canary, three);
-    paced.after(10);
-    assert_eq!(paced.have(three), [canary], "the word was about something else");
-    paced.order(Order::Approve { wave: 1 }).unwrap();
-    assert_eq!(paced.have(three).len(), 3);
+    fixture.silent(&others);
+    // Change one region's variables. Its wave is approved while all its clusters are offline.
+    fixture.publish_each("c2", &[(first, &[canary]), (with(first, b"new"), &others)]);
+    fixture.order(Order::Approve { wave: 1 }).unwrap();
+    let three = fixture.publish("c3", 4);
+    fixture.silent(&[]);
+    assert_eq!(fixture.have(three), [canary]);
+    fixture.is_well(canary, three);
+    fixture.after(10);
+    assert_eq!(fixture.have(three), [canary], "the approval was for different content");
+    fixture.order(Order::Approve { wave: 1 }).unwrap();
+    assert_eq!(fixture.have(three).len(), 3);
 }
 
 #[test]
-fn going_back_without_a_name_goes_to_what_was_before() {
-    let (mut paced, first) = Paced::new(r#"{"waves": [{"take": 1}, {"maxConcurrent": 1}]}"#);
-    let name = |paced: &Paced| paced.hub.bundle("web").find_release("");
-    let before = paced.hub.bundle("web").releases[0].release;
-    let two = paced.publish("c2", 3);
-    let canary = paced.have(two)[0].to_owned();
-    paced.is_well(&canary, two);
-    paced.publish("c3", 4);
-    assert!(paced.hub.bundle("web").next.is_some(), "something newer waits");
-    assert_eq!(name(&paced), Ok(before));
-    paced.order(Order::RollBack { to: before }).unwrap();
-    assert_eq!(name(&paced), Ok(before), "asked again it means the same");
-    paced.are_well(first);
-    assert_eq!(paced.have(first).len(), 3);
+fn default_rollback_target_is_the_previous_release() {
+    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"take": 1}, {"maxConcurrent": 1}]}"#);
+    let name = |fixture: &RolloutFixture| fixture.hub.bundle("web").find_release("");
+    let before = fixture.hub.bundle("web").releases[0].release;
+    let two = fixture.publish("c2", 3);
+    let canary = fixture.have(two)[0].to_owned();
+    fixture.is_well(&canary, two);
+    fixture.publish("c3", 4);
+    assert!(fixture.hub.bundle("web").next.is_some(), "a newer goal is queued");
+    assert_eq!(name(&fixture), Ok(before));
+    fixture.order(Order::RollBack { to: before }).unwrap();
+    assert_eq!(name(&fixture), Ok(before), "the target is the same during the rollback");
+    fixture.are_well(first);
+    assert_eq!(fixture.have(first).len(), 3);
 }
 
 #[test]
-fn going_back_without_a_name_passes_by_what_only_waited() {
-    let (mut paced, _) = Paced::new(r#"{"waves": [{"take": 1}, {"maxConcurrent": 1}]}"#);
-    let before = paced.hub.bundle("web").releases[0].release;
-    let two = paced.publish("c2", 3);
-    let canary = paced.have(two)[0].to_owned();
-    paced.is_well(&canary, two);
-    paced.publish("c3", 4);
-    let four = paced.publish("c4", 5);
-    paced.order(Order::Supersede).unwrap();
-    assert_eq!(paced.have(four).len(), 1);
-    assert_eq!(paced.hub.bundle("web").find_release(""), Ok(before), "nobody ever had the third");
+fn default_rollback_target_skips_releases_that_were_only_queued() {
+    let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"take": 1}, {"maxConcurrent": 1}]}"#);
+    let before = fixture.hub.bundle("web").releases[0].release;
+    let two = fixture.publish("c2", 3);
+    let canary = fixture.have(two)[0].to_owned();
+    fixture.is_well(&canary, two);
+    fixture.publish("c3", 4);
+    let four = fixture.publish("c4", 5);
+    fixture.order(Order::Supersede).unwrap();
+    assert_eq!(fixture.have(four).len(), 1);
+    assert_eq!(fixture.hub.bundle("web").find_release(""), Ok(before), "the third commit was never deployed");
 }
 
 #[test]
-fn a_rollout_of_variables_names_the_commit_that_changed_them() {
-    let (mut paced, first) = Paced::new(r#"{"waves": [{"take": 1}, {"maxConcurrent": 1}]}"#);
-    let release = paced.hub.bundle("web").release;
+fn variables_rollout_names_the_commit_that_changed_them() {
+    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"take": 1}, {"maxConcurrent": 1}]}"#);
+    let release = fixture.hub.bundle("web").release;
     let two = with(first, b"two");
-    paced.hub.publish("c2", &[("web", two)]);
-    assert_eq!((paced.rollout().commit.as_str(), paced.rollout().release), ("c2", release));
-    let canary = paced.have(two)[0].to_owned();
-    paced.is_well(&canary, two);
-    paced.hub.publish("c3", &[("web", with(first, b"three"))]);
-    assert_eq!(paced.rollout().commit, "c2");
-    paced.order(Order::Supersede).unwrap();
-    assert_eq!(paced.rollout().commit, "c3", "it waited");
-    let named = |commit: &str| paced.hub.bundle("web").find_release(commit);
+    fixture.hub.publish("c2", &[("web", two)]);
+    assert_eq!((fixture.rollout().commit.as_str(), fixture.rollout().release), ("c2", release));
+    let canary = fixture.have(two)[0].to_owned();
+    fixture.is_well(&canary, two);
+    fixture.hub.publish("c3", &[("web", with(first, b"three"))]);
+    assert_eq!(fixture.rollout().commit, "c2");
+    fixture.order(Order::Supersede).unwrap();
+    assert_eq!(fixture.rollout().commit, "c3", "the queued commit");
+    let named = |commit: &str| fixture.hub.bundle("web").find_release(commit);
     assert_eq!((named("c2"), named("c3")), (Ok(release), Ok(release)));
 }
 
 #[test]
-fn going_back_undoes_variables_where_nothing_else_changed() {
-    let (mut paced, first) = Paced::new(r#"{"waves": [{"maxConcurrent": 9}]}"#);
-    let two = with(paced.publish("c2", 3), b"good");
-    paced.hub.publish("c3", &[("web", two)]);
-    paced.are_well(two);
+fn rollback_reverts_a_variables_only_change() {
+    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 9}]}"#);
+    let two = with(fixture.publish("c2", 3), b"good");
+    fixture.hub.publish("c3", &[("web", two)]);
+    fixture.are_well(two);
     let bad = with(two, b"bad");
-    paced.hub.publish("c4", &[("web", bad)]);
-    paced.are_well(bad);
-    let to = paced.hub.bundle("web").find_release("").unwrap();
-    paced.order(Order::RollBack { to }).unwrap();
-    assert_eq!((paced.have(two).len(), paced.have(first).len()), (3, 0));
+    fixture.hub.publish("c4", &[("web", bad)]);
+    fixture.are_well(bad);
+    let to = fixture.hub.bundle("web").find_release("").unwrap();
+    fixture.order(Order::RollBack { to }).unwrap();
+    assert_eq!((fixture.have(two).len(), fixture.have(first).len()), (3, 0));
 }
 
 #[test]
-fn a_bad_value_is_not_tried_again_and_a_good_one_is() {
-    let (mut paced, first) = Paced::new(r#"{"waves": [{"take": 1}, {}], "onFailure": "rollback"}"#);
+fn failed_variable_value_is_blocked_and_a_new_one_is_tried() {
+    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"take": 1}, {}], "onFailure": "rollback"}"#);
     let bad = with(first, b"bad");
-    paced.hub.publish("c2", &[("web", bad)]);
-    assert_eq!(paced.have(bad).len(), 1);
-    paced.after(15);
-    assert_eq!(paced.have(first).len(), 3);
-    paced.are_well(first);
-    paced.after(15);
-    assert_eq!(paced.have(bad).len(), 0, "it goes round and round");
-    paced.hub.publish("c3", &[("web", with(first, b"good"))]);
-    assert_eq!(paced.have(with(first, b"good")).len(), 1);
+    fixture.hub.publish("c2", &[("web", bad)]);
+    assert_eq!(fixture.have(bad).len(), 1);
+    fixture.after(15);
+    assert_eq!(fixture.have(first).len(), 3);
+    fixture.are_well(first);
+    fixture.after(15);
+    assert_eq!(fixture.have(bad).len(), 0, "the failed value must not be retried");
+    fixture.hub.publish("c3", &[("web", with(first, b"good"))]);
+    assert_eq!(fixture.have(with(first, b"good")).len(), 1);
 }
 
 #[test]
-fn a_fix_may_bring_what_went_well() {
-    let (mut paced, _) = Paced::new(r#"{"waves": [{"maxConcurrent": 9}]}"#);
-    let of = |paced: &mut Paced, count| paced.hub.world.variant("ConfigMap", &names(count));
-    let (good, bad, fixed) = (of(&mut paced, 3), of(&mut paced, 4), of(&mut paced, 5));
-    paced.publish_each("c2", &[(good, &["a", "b"]), (bad, &["c"])]);
-    paced.is_well("a", good);
-    paced.is_well("b", good);
-    paced.after(15);
-    assert!(matches!(paced.state(), State::Failed(_)));
-    paced.publish_each("c3", &[(good, &["a", "b"]), (fixed, &["c"])]);
-    assert_eq!(paced.have(fixed), ["c"]);
+fn fix_may_include_variants_that_succeeded() {
+    let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 9}]}"#);
+    let of = |fixture: &mut RolloutFixture, count| fixture.hub.facts.variant("ConfigMap", &names(count));
+    let (good, bad, fixed) = (of(&mut fixture, 3), of(&mut fixture, 4), of(&mut fixture, 5));
+    fixture.publish_each("c2", &[(good, &["a", "b"]), (bad, &["c"])]);
+    fixture.is_well("a", good);
+    fixture.is_well("b", good);
+    fixture.after(15);
+    assert!(matches!(fixture.state(), State::Failed(_)));
+    fixture.publish_each("c3", &[(good, &["a", "b"]), (fixed, &["c"])]);
+    assert_eq!(fixture.have(fixed), ["c"]);
 }
 
 #[test]
-fn what_was_aborted_before_anybody_had_it_stays_away() {
-    let (mut paced, _) = Paced::new(r#"{"waves": [{"approval": "required"}]}"#);
-    let two = paced.publish("c2", 3);
-    paced.order(Order::Abort).unwrap();
-    paced.hub.declare(&["a", "b", "c", "d"]);
-    paced.hub.publish("c3", &[("web", two)]);
-    assert!(matches!(paced.state(), State::Aborted(_)));
-    paced.order(Order::Retry { cluster: None }).unwrap();
-    paced.order(Order::Approve { wave: 0 }).unwrap();
-    assert_eq!(paced.have(two).len(), 4);
+fn content_aborted_before_deployment_stays_blocked() {
+    let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"approval": "required"}]}"#);
+    let two = fixture.publish("c2", 3);
+    fixture.order(Order::Abort).unwrap();
+    fixture.hub.declare(&["a", "b", "c", "d"]);
+    fixture.hub.publish("c3", &[("web", two)]);
+    assert!(matches!(fixture.state(), State::Aborted(_)));
+    fixture.order(Order::Retry { cluster: None }).unwrap();
+    fixture.order(Order::Approve { wave: 0 }).unwrap();
+    assert_eq!(fixture.have(two).len(), 4);
 }
 
 #[test]
-fn what_was_taken_back_by_hand_waits_for_a_word_once_git_is_followed_again() {
-    let (mut paced, first) = Paced::new(CANARY);
-    let two = paced.publish("c2", 3);
-    let to = paced.hub.bundle("web").releases[0].release;
-    paced.order(Order::RollBack { to }).unwrap();
-    paced.are_well(first);
-    paced.order(Order::Unpin).unwrap();
-    assert_eq!(paced.have(two).len(), 0);
-    paced.order(Order::Retry { cluster: None }).unwrap();
-    assert_eq!(paced.have(two).len(), 1);
+fn rolled_back_content_needs_a_retry_after_unpin() {
+    let (mut fixture, first) = RolloutFixture::new(CANARY);
+    let two = fixture.publish("c2", 3);
+    let to = fixture.hub.bundle("web").releases[0].release;
+    fixture.order(Order::RollBack { to }).unwrap();
+    fixture.are_well(first);
+    fixture.order(Order::Unpin).unwrap();
+    assert_eq!(fixture.have(two).len(), 0);
+    fixture.order(Order::Retry { cluster: None }).unwrap();
+    assert_eq!(fixture.have(two).len(), 1);
 }
 
 #[test]
-fn a_removal_gives_its_slot_back_when_all_is_gone() {
-    let (mut paced, first) = Paced::new(r#"{"waves": [{"maxConcurrent": 1}]}"#);
-    paced.hub.publish_to("c2", &[("web", first)], &["a"]);
-    paced.hub.approve("web", "r1");
-    let removing = |paced: &Paced| paced.hub.bundle("web").removing.0.len();
-    assert_eq!(removing(&paced), 1, "one at a time");
+fn completed_removal_frees_its_slot() {
+    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 1}]}"#);
+    fixture.hub.publish_to("c2", &[("web", first)], &["a"]);
+    fixture.hub.approve("web", "r1");
+    let removing = |fixture: &RolloutFixture| fixture.hub.bundle("web").removing.0.len();
+    assert_eq!(removing(&fixture), 1, "one at a time");
     for _ in 0..2 {
-        let cluster = paced.hub.bundle("web").removing.0.min().unwrap();
-        let (name, _) = paced.hub.fleet.by_number(cluster).map(|(name, one)| (name.to_owned(), one.clone())).unwrap();
-        let generation = paced.hub.generation(&name);
-        paced.hub.report(&name, "web", generation, None);
+        let cluster = fixture.hub.bundle("web").removing.0.min().unwrap();
+        let (name, _) = fixture.hub.fleet.by_number(cluster).map(|(name, one)| (name.to_owned(), one.clone())).unwrap();
+        let generation = fixture.hub.generation(&name);
+        fixture.hub.report(&name, "web", generation, None);
     }
-    assert_eq!((removing(&paced), paced.hub.bundle("web").assigned.len()), (0, 1));
-    assert_eq!((paced.state(), paced.rollout().failed.0.len()), (State::Done, 0));
-    assert!(!paced.rollout().counts_time(), "{:?}", paced.rollout());
+    assert_eq!((removing(&fixture), fixture.hub.bundle("web").assigned.len()), (0, 1));
+    assert_eq!((fixture.state(), fixture.rollout().failed.0.len()), (State::Done, 0));
+    assert!(!fixture.rollout().counts_time(), "{:?}", fixture.rollout());
 }
 
 #[test]
-fn a_removal_ends_where_its_cluster_was_silent_meanwhile() {
-    let (mut paced, first) = Paced::new(r#"{"waves": [{"maxConcurrent": 1}]}"#);
-    paced.hub.publish_to("c2", &[("web", first)], &["a"]);
-    paced.hub.approve("web", "r1");
-    let cluster = paced.hub.bundle("web").removing.0.min().unwrap();
-    let name = paced.hub.fleet.by_number(cluster).unwrap().0.to_owned();
-    paced.silent(&[&name]);
-    let generation = paced.hub.generation(&name);
-    paced.hub.report(&name, "web", generation, None);
-    assert_eq!(paced.hub.bundle("web").removing.0.len(), 0, "it keeps its slot while it is not heard");
-    paced.silent(&[]);
-    assert_eq!(paced.hub.bundle("web").removing.0.len(), 1);
+fn removal_completes_after_its_cluster_reconnects() {
+    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 1}]}"#);
+    fixture.hub.publish_to("c2", &[("web", first)], &["a"]);
+    fixture.hub.approve("web", "r1");
+    let cluster = fixture.hub.bundle("web").removing.0.min().unwrap();
+    let name = fixture.hub.fleet.by_number(cluster).unwrap().0.to_owned();
+    fixture.silent(&[&name]);
+    let generation = fixture.hub.generation(&name);
+    fixture.hub.report(&name, "web", generation, None);
+    assert_eq!(fixture.hub.bundle("web").removing.0.len(), 0, "an offline cluster keeps its slot");
+    fixture.silent(&[]);
+    assert_eq!(fixture.hub.bundle("web").removing.0.len(), 1);
 }
 
 #[test]
-fn going_back_keeps_what_a_later_cluster_has() {
-    let (mut paced, _) = Paced::new(r#"{"waves": [{"maxConcurrent": 9}]}"#);
-    let of = |paced: &mut Paced, count| paced.hub.world.variant("ConfigMap", &names(count));
-    let (eu, us, newer) = (of(&mut paced, 3), of(&mut paced, 4), of(&mut paced, 5));
-    paced.publish_each("c2", &[(eu, &["a"]), (us, &["b"])]);
-    let to = paced.hub.bundle("web").releases.back().unwrap().release;
-    paced.publish_each("c3", &[(newer, &ALL)]);
-    paced.are_well(newer);
-    let bundle = paced.hub.bundle("web");
-    let back = paced.hub.fleet.as_of(&bundle, bundle.kept(&to).unwrap());
+fn rollback_keeps_the_assignment_of_a_newer_cluster() {
+    let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 9}]}"#);
+    let of = |fixture: &mut RolloutFixture, count| fixture.hub.facts.variant("ConfigMap", &names(count));
+    let (eu, us, newer) = (of(&mut fixture, 3), of(&mut fixture, 4), of(&mut fixture, 5));
+    fixture.publish_each("c2", &[(eu, &["a"]), (us, &["b"])]);
+    let to = fixture.hub.bundle("web").releases.back().unwrap().release;
+    fixture.publish_each("c3", &[(newer, &ALL)]);
+    fixture.are_well(newer);
+    let bundle = fixture.hub.bundle("web");
+    let back = fixture.hub.fleet.as_of(&bundle, bundle.kept(&to).unwrap());
     assert_eq!(back.iter().map(|(_, pair)| *pair).collect::<Vec<_>>(), [eu, us, newer]);
 }
 
 #[test]
-fn a_way_back_waits_for_nobody() {
+fn rollback_does_not_wait_for_offline_clusters() {
     let policy = r#"{"waves": [{"take": 1}, {}], "onFailure": "rollback", "offline": "wait"}"#;
-    let (mut paced, _) = Paced::new(policy);
-    let bad = paced.publish("c2", 3);
-    let canary = paced.have(bad)[0].to_owned();
-    paced.silent(&[&canary]);
-    paced.after(15);
-    let fix = paced.publish("c3", 4);
-    paced.after(1);
-    paced.silent(&[]);
-    assert_eq!(paced.have(fix), [canary.as_str()], "{:?}", paced.rollout());
+    let (mut fixture, _) = RolloutFixture::new(policy);
+    let bad = fixture.publish("c2", 3);
+    let canary = fixture.have(bad)[0].to_owned();
+    fixture.silent(&[&canary]);
+    fixture.after(15);
+    let fix = fixture.publish("c3", 4);
+    fixture.after(1);
+    fixture.silent(&[]);
+    assert_eq!(fixture.have(fix), [canary.as_str()], "{:?}", fixture.rollout());
 }
 
 #[test]
-fn a_first_release_that_fails_stays_until_it_is_mended() {
+fn failed_first_release_stays_until_fixed() {
     let mut hub = Hub::new(&ALL);
     hub.policy =
         Some(Arc::new(serde_json::from_str(r#"{"waves": [{"take": 1}, {}], "onFailure": "rollback"}"#).unwrap()));
-    let bad = hub.world.variant("ConfigMap", &names(2));
+    let bad = hub.facts.variant("ConfigMap", &names(2));
     hub.publish("c1", &[("web", bad)]);
-    let mut paced = Paced::over(hub);
-    paced.after(0);
-    paced.after(15);
-    assert!(matches!(paced.state(), State::Aborted(_)), "it is not tried again");
-    assert_eq!((paced.have(bad).len(), paced.hub.bundle("web").held.len()), (1, 0), "nothing is emptied");
-    let fix = paced.publish("c2", 3);
-    assert_eq!(paced.have(fix).len(), 1);
+    let mut fixture = RolloutFixture::over(hub);
+    fixture.after(0);
+    fixture.after(15);
+    assert!(matches!(fixture.state(), State::Aborted(_)), "it is not tried again");
+    assert_eq!((fixture.have(bad).len(), fixture.hub.bundle("web").held.len()), (1, 0), "nothing is emptied");
+    let fix = fixture.publish("c2", 3);
+    assert_eq!(fixture.have(fix).len(), 1);
 }
 
 #[test]
-fn who_joins_while_the_others_are_held_back_gets_what_they_have() {
-    let (mut paced, first) = Paced::new(CANARY);
-    paced.publish("c2", 3);
-    let to = paced.hub.bundle("web").releases[0].release;
-    paced.order(Order::RollBack { to }).unwrap();
-    paced.are_well(first);
-    paced.hub.declare(&["a", "b", "c", "d"]);
-    paced.publish("c3", 4);
-    assert_eq!(paced.have(first).len(), 4);
+fn new_cluster_gets_the_pinned_release() {
+    let (mut fixture, first) = RolloutFixture::new(CANARY);
+    fixture.publish("c2", 3);
+    let to = fixture.hub.bundle("web").releases[0].release;
+    fixture.order(Order::RollBack { to }).unwrap();
+    fixture.are_well(first);
+    fixture.hub.declare(&["a", "b", "c", "d"]);
+    fixture.publish("c3", 4);
+    assert_eq!(fixture.have(first).len(), 4);
 }
 
 #[test]
-fn a_dark_canary_is_replaced_by_another() {
-    let (mut paced, _) = Paced::new(CANARY);
+fn offline_canary_is_replaced() {
+    let (mut fixture, _) = RolloutFixture::new(CANARY);
     let (canary, _) = canary();
-    paced.silent(&[canary]);
-    let two = paced.publish("c2", 3);
-    let had = paced.have(two).into_iter().map(str::to_owned).collect::<Vec<_>>();
+    fixture.silent(&[canary]);
+    let two = fixture.publish("c2", 3);
+    let had = fixture.have(two).into_iter().map(str::to_owned).collect::<Vec<_>>();
     assert!(had.len() == 1 && had[0] != canary, "{had:?}");
-    paced.is_well(&had[0], two);
-    paced.after(10);
-    assert_eq!(paced.have(two).len(), 2, "the others follow");
-    paced.silent(&[]);
-    assert_eq!(paced.have(two).len(), 3);
+    fixture.is_well(&had[0], two);
+    fixture.after(10);
+    assert_eq!(fixture.have(two).len(), 2, "the others follow");
+    fixture.silent(&[]);
+    assert_eq!(fixture.have(two).len(), 3);
 }
 
 #[test]
-fn operators_are_taken_at_their_word() {
-    let (mut paced, _) = Paced::new(r#"{"waves": [{"maxConcurrent": 2}], "failureBudget": 1}"#);
-    let two = paced.publish("c2", 3);
-    let had: Vec<String> = paced.have(two).into_iter().map(str::to_owned).collect();
-    paced.after(15);
-    assert!(matches!(paced.state(), State::Failed(_)), "both are late");
-    paced.order(Order::Pause).unwrap();
-    paced.order(Order::Resume).unwrap();
-    assert!(matches!(paced.state(), State::Failed(_)), "a pause forgives nobody");
-    paced.order(Order::Abort).unwrap();
-    paced.order(Order::Retry { cluster: None }).unwrap();
-    assert_eq!((paced.state(), paced.rollout().failed.0.len()), (State::Running, 0), "they have their time again");
-    // Who is left out takes no slot, and fails nothing.
-    had.iter().for_each(|cluster| drop(paced.order(Order::Skip { cluster: cluster.clone() }).unwrap()));
-    assert_eq!(paced.have(two).len(), 3);
-    paced.after(14);
-    assert_eq!(paced.state(), State::Running);
-    let refused = paced.order(Order::Skip { cluster: "x".into() }).unwrap_err().to_string();
+fn pause_abort_retry_and_skip_after_a_failure() {
+    let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 2}], "failureBudget": 1}"#);
+    let two = fixture.publish("c2", 3);
+    let had: Vec<String> = fixture.have(two).into_iter().map(str::to_owned).collect();
+    fixture.after(15);
+    assert!(matches!(fixture.state(), State::Failed(_)), "both missed the deadline");
+    fixture.order(Order::Pause).unwrap();
+    fixture.order(Order::Resume).unwrap();
+    assert!(matches!(fixture.state(), State::Failed(_)), "a pause does not accept failures");
+    fixture.order(Order::Abort).unwrap();
+    fixture.order(Order::Retry { cluster: None }).unwrap();
+    assert_eq!((fixture.state(), fixture.rollout().failed.0.len()), (State::Running, 0), "the deadlines restarted");
+    // A skipped cluster takes no slot and cannot fail.
+    had.iter().for_each(|cluster| drop(fixture.order(Order::Skip { cluster: cluster.clone() }).unwrap()));
+    assert_eq!(fixture.have(two).len(), 3);
+    fixture.after(14);
+    assert_eq!(fixture.state(), State::Running);
+    let refused = fixture.order(Order::Skip { cluster: "x".into() }).unwrap_err().to_string();
     assert!(refused.contains('x'), "{refused}");
 }
 
 #[test]
-fn the_release_that_is_fled_is_not_what_was_before_it() {
-    let (mut paced, _) = Paced::new(r#"{"waves": [{"take": 1}, {"approval": "required"}]}"#);
-    let before = paced.hub.bundle("web").releases[0].release;
-    let two = paced.publish("c2", 3);
-    assert_eq!(paced.have(two).len(), 1);
-    paced.order(Order::Abort).unwrap();
-    // A cluster joins, so that the same release comes again.
-    paced.hub.declare(&["a", "b", "c", "d"]);
-    paced.hub.publish("c3", &[("web", two)]);
-    assert_eq!(paced.hub.bundle("web").find_release(""), Ok(before));
+fn default_rollback_target_is_not_the_republished_release() {
+    let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"take": 1}, {"approval": "required"}]}"#);
+    let before = fixture.hub.bundle("web").releases[0].release;
+    let two = fixture.publish("c2", 3);
+    assert_eq!(fixture.have(two).len(), 1);
+    fixture.order(Order::Abort).unwrap();
+    // A new cluster causes the same release to be published again.
+    fixture.hub.declare(&["a", "b", "c", "d"]);
+    fixture.hub.publish("c3", &[("web", two)]);
+    assert_eq!(fixture.hub.bundle("web").find_release(""), Ok(before));
 }
 
 #[test]
-fn who_joins_during_a_way_back_gets_nothing_that_failed() {
-    let (mut paced, first) = Paced::new(r#"{"waves": [{"maxConcurrent": 9}], "onFailure": "rollback"}"#);
-    paced.hub.declare(&["a", "b", "c", "d", "e"]);
-    let bad = paced.hub.world.variant("ConfigMap", &names(3));
-    paced.publish_each("c2", &[(bad, &["a", "b", "c", "d"])]);
-    paced.after(15);
-    assert!(paced.rollout().is_back && paced.have(bad) == ["d"], "it had nothing before");
-    let fix = paced.hub.world.variant("ConfigMap", &names(4));
-    paced.publish_each("c3", &[(fix, &["a", "b", "c", "d", "e"])]);
-    assert_eq!(paced.have(bad), ["d"]);
-    paced.are_well(first);
-    paced.is_well("d", bad);
-    assert_eq!((paced.have(fix).len(), paced.have(bad).len()), (5, 0));
+fn cluster_joining_during_a_rollback_gets_no_failed_content() {
+    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 9}], "onFailure": "rollback"}"#);
+    fixture.hub.declare(&["a", "b", "c", "d", "e"]);
+    let bad = fixture.hub.facts.variant("ConfigMap", &names(3));
+    fixture.publish_each("c2", &[(bad, &["a", "b", "c", "d"])]);
+    fixture.after(15);
+    assert!(fixture.rollout().is_back && fixture.have(bad) == ["d"], "it had nothing before");
+    let fix = fixture.hub.facts.variant("ConfigMap", &names(4));
+    fixture.publish_each("c3", &[(fix, &["a", "b", "c", "d", "e"])]);
+    assert_eq!(fixture.have(bad), ["d"]);
+    fixture.are_well(first);
+    fixture.is_well("d", bad);
+    assert_eq!((fixture.have(fix).len(), fixture.have(bad).len()), (5, 0));
 }
 
 #[test]
-fn a_dark_site_that_fails_a_rollout_does_not_begin_it_again_and_again() {
+fn offline_failure_does_not_restart_the_rollout_repeatedly() {
     let policy = r#"{"waves": [{"take": 1}, {}], "offline": "fail", "onFailure": "rollback"}"#;
-    let (mut paced, first) = Paced::new(policy);
+    let (mut fixture, first) = RolloutFixture::new(policy);
     let (canary, others) = canary();
-    paced.silent(&others[..1]);
-    let two = paced.publish("c2", 3);
-    paced.is_well(canary, two);
-    paced.is_well(canary, first);
-    paced.after(1);
-    assert!(matches!(paced.state(), State::Aborted(_)), "{:?}", paced.rollout());
+    fixture.silent(&others[..1]);
+    let two = fixture.publish("c2", 3);
+    fixture.is_well(canary, two);
+    fixture.is_well(canary, first);
+    fixture.after(1);
+    assert!(matches!(fixture.state(), State::Aborted(_)), "{:?}", fixture.rollout());
 }
 
 #[test]
-fn two_bad_releases_are_both_remembered() {
-    let (mut paced, first) = Paced::new(r#"{"waves": [{"take": 1}, {}], "onFailure": "rollback"}"#);
-    let bad = paced.publish("c2", 3);
-    paced.after(15);
-    paced.are_well(first);
-    let worse = paced.publish("c3", 4);
-    assert_eq!(paced.have(worse).len(), 1);
-    paced.after(15);
-    paced.are_well(first);
-    paced.hub.publish("c4", &[("web", bad)]);
-    assert_eq!(paced.have(bad).len(), 0);
+fn remembers_two_failed_releases() {
+    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"take": 1}, {}], "onFailure": "rollback"}"#);
+    let bad = fixture.publish("c2", 3);
+    fixture.after(15);
+    fixture.are_well(first);
+    let worse = fixture.publish("c3", 4);
+    assert_eq!(fixture.have(worse).len(), 1);
+    fixture.after(15);
+    fixture.are_well(first);
+    fixture.hub.publish("c4", &[("web", bad)]);
+    assert_eq!(fixture.have(bad).len(), 0);
 }
 
-/// What it was given may be why it is not heard.
+/// The release itself may have taken the canary offline.
 #[test]
-fn a_silenced_canary_goes_back_once_it_is_there() {
-    let (mut paced, first) = Paced::new(r#"{"waves": [{"take": 1}, {}], "onFailure": "rollback"}"#);
-    let bad = paced.publish("c2", 3);
-    let canary = paced.have(bad)[0].to_owned();
-    paced.silent(&[&canary]);
-    paced.after(15);
-    assert_eq!(paced.have(bad), [canary.as_str()]);
-    paced.silent(&[]);
-    assert_eq!(paced.have(first).len(), 3);
-    paced.is_well(&canary, first);
-    assert_eq!(paced.have(bad).len(), 0);
+fn offline_canary_is_rolled_back_on_reconnect() {
+    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"take": 1}, {}], "onFailure": "rollback"}"#);
+    let bad = fixture.publish("c2", 3);
+    let canary = fixture.have(bad)[0].to_owned();
+    fixture.silent(&[&canary]);
+    fixture.after(15);
+    assert_eq!(fixture.have(bad), [canary.as_str()]);
+    fixture.silent(&[]);
+    assert_eq!(fixture.have(first).len(), 3);
+    fixture.is_well(&canary, first);
+    assert_eq!(fixture.have(bad).len(), 0);
 }
 
 #[test]
-fn a_good_value_is_not_taken_for_a_bad_one_that_is_gone() {
-    let (mut paced, first) = Paced::new(r#"{"waves": [{"take": 1}, {}], "onFailure": "rollback"}"#);
+fn new_value_is_tried_after_the_failed_cluster_is_removed() {
+    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"take": 1}, {}], "onFailure": "rollback"}"#);
     let (canary, others) = canary();
-    paced.hub.publish("c2", &[("web", with(first, b"bad"))]);
-    paced.after(15);
-    paced.are_well(first);
-    // The cluster in which it failed leaves, and the others get another value.
-    paced.hub.declare(&others);
-    paced.hub.act(Deed::RemoveCluster(canary.into())).unwrap();
+    fixture.hub.publish("c2", &[("web", with(first, b"bad"))]);
+    fixture.after(15);
+    fixture.are_well(first);
+    // The failed cluster is removed, and the others get a different value.
+    fixture.hub.declare(&others);
+    fixture.hub.act(Deed::RemoveCluster(canary.into())).unwrap();
     let good = with(first, b"good");
-    paced.hub.publish("c3", &[("web", good)]);
-    assert_eq!(paced.have(good).len(), 1);
+    fixture.hub.publish("c3", &[("web", good)]);
+    assert_eq!(fixture.have(good).len(), 1);
 }
 
-/// What a new cluster says under an old name.
+/// The resync of an empty cluster that reuses a name.
 fn emptied(cluster: &str) -> Recounted {
     let gone = vec!["main/web".to_owned()];
     Recounted { cluster: cluster.into(), session: 0, generation: 0, held: Vec::new(), gone, is_last: true }
 }
 
-/// The others went back from what failed, which is given too; `d` is to keep it.
-fn left_with_what_failed() -> (Paced, Pair) {
-    let (mut paced, _) = Paced::new(r#"{"waves": [{"maxConcurrent": 9}], "onFailure": "rollback"}"#);
-    paced.hub.declare(&["a", "b", "c", "d"]);
-    let bad = paced.hub.world.variant("ConfigMap", &names(3));
-    paced.publish_each("c2", &[(bad, &["a", "b", "c", "d"])]);
-    paced.after(15);
-    assert!(paced.rollout().is_back && paced.have(bad) == ["d"], "it had nothing before");
-    (paced, bad)
+/// Returns a rollback in progress and the failed pair, which `d` keeps because it had nothing before.
+fn left_with_what_failed() -> (RolloutFixture, Pair) {
+    let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 9}], "onFailure": "rollback"}"#);
+    fixture.hub.declare(&["a", "b", "c", "d"]);
+    let bad = fixture.hub.facts.variant("ConfigMap", &names(3));
+    fixture.publish_each("c2", &[(bad, &["a", "b", "c", "d"])]);
+    fixture.after(15);
+    assert!(fixture.rollout().is_back && fixture.have(bad) == ["d"], "it had nothing before");
+    (fixture, bad)
 }
 
 #[test]
-fn who_turns_out_to_have_something_else_than_what_failed_keeps_that() {
-    let (mut paced, _) = left_with_what_failed();
-    let other = paced.hub.world.variant("ConfigMap", &names(1));
+fn resynced_cluster_keeps_content_other_than_the_failed_one() {
+    let (mut fixture, _) = left_with_what_failed();
+    let other = fixture.hub.facts.variant("ConfigMap", &names(1));
     let held = Counted { bundle: "main/web".into(), run: Some(other), permit: Permit::default(), objects: None };
-    paced.hub.waiting.push(Command::Recount(Recounted { held: vec![held], gone: Vec::new(), ..emptied("d") }));
-    paced.hub.run();
-    assert_eq!(paced.have(other), ["d"]);
+    fixture.hub.waiting.push(Command::Recount(Recounted { held: vec![held], gone: Vec::new(), ..emptied("d") }));
+    fixture.hub.run();
+    assert_eq!(fixture.have(other), ["d"]);
 }
 
 #[test]
-fn a_new_cluster_under_an_old_name_is_not_given_what_failed_there() {
-    let (mut paced, bad) = left_with_what_failed();
-    paced.hub.act(Deed::ReplaceCluster("d".into())).unwrap();
+fn replacement_cluster_does_not_get_the_failed_content() {
+    let (mut fixture, bad) = left_with_what_failed();
+    fixture.hub.act(Deed::ReplaceCluster("d".into())).unwrap();
     let mut same = emptied("d");
     same.gone.clear();
     same.held.push(Counted { bundle: "main/web".into(), run: Some(bad), permit: Permit::default(), objects: None });
-    paced.hub.waiting.push(Command::Recount(same));
-    paced.hub.run();
-    assert_eq!(paced.have(bad), ["d"], "it is the same cluster, and keeps it");
-    assert!(paced.hub.bundle("web").removing.is_empty());
-    paced.hub.act(Deed::ReplaceCluster("d".into())).unwrap();
-    paced.hub.waiting.push(Command::Recount(emptied("d")));
-    paced.hub.run();
-    assert_eq!(paced.have(bad), Vec::<&str>::new());
+    fixture.hub.waiting.push(Command::Recount(same));
+    fixture.hub.run();
+    assert_eq!(fixture.have(bad), ["d"], "it is the same cluster, and keeps it");
+    assert!(fixture.hub.bundle("web").removing.is_empty());
+    fixture.hub.act(Deed::ReplaceCluster("d".into())).unwrap();
+    fixture.hub.waiting.push(Command::Recount(emptied("d")));
+    fixture.hub.run();
+    assert_eq!(fixture.have(bad), Vec::<&str>::new());
 }
 
 #[test]
-fn nobody_waits_for_the_cluster_before_to_go_back() {
-    let (mut paced, first) = Paced::new(r#"{"waves": [{"maxConcurrent": 9}]}"#);
-    let release = paced.hub.bundle("web").releases[0].release;
-    let bad = paced.publish("c2", 3);
-    paced.order(Order::Abort).unwrap();
-    paced.silent(&["a"]);
-    paced.order(Order::RollBack { to: release }).unwrap();
-    paced.order(Order::Unpin).unwrap();
-    ["b", "c"].iter().for_each(|cluster| paced.is_well(cluster, first));
-    assert!(paced.have(bad) == ["a"] && paced.hub.bundle("web").next.is_some(), "{:?}", paced.rollout());
-    paced.hub.act(Deed::ReplaceCluster("a".into())).unwrap();
-    paced.hub.waiting.push(Command::Recount(emptied("a")));
-    paced.hub.run();
-    assert!(paced.hub.bundle("web").next.is_none(), "{:?}", paced.rollout());
+fn rollback_does_not_wait_for_a_replaced_cluster() {
+    let (mut fixture, first) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 9}]}"#);
+    let release = fixture.hub.bundle("web").releases[0].release;
+    let bad = fixture.publish("c2", 3);
+    fixture.order(Order::Abort).unwrap();
+    fixture.silent(&["a"]);
+    fixture.order(Order::RollBack { to: release }).unwrap();
+    fixture.order(Order::Unpin).unwrap();
+    ["b", "c"].iter().for_each(|cluster| fixture.is_well(cluster, first));
+    assert!(fixture.have(bad) == ["a"] && fixture.hub.bundle("web").next.is_some(), "{:?}", fixture.rollout());
+    fixture.hub.act(Deed::ReplaceCluster("a".into())).unwrap();
+    fixture.hub.waiting.push(Command::Recount(emptied("a")));
+    fixture.hub.run();
+    assert!(fixture.hub.bundle("web").next.is_none(), "{:?}", fixture.rollout());
 }
 
 #[test]
-fn who_falls_silent_after_it_let_go_is_seen_at_once() {
-    let (mut paced, _) = Paced::new(r#"{"waves": [{"maxConcurrent": 2}]}"#);
-    let two = paced.hub.world.variant("ConfigMap", &names(3));
-    paced.hub.publish_to("c2", &[("web", two)], &["a"]);
-    paced.hub.approve("web", "r1");
-    let cluster = paced.hub.bundle("web").removing.0.min().unwrap();
-    let name = paced.hub.fleet.by_number(cluster).unwrap().0.to_owned();
-    let generation = paced.hub.generation(&name);
-    paced.hub.report(&name, "web", generation, None);
-    assert_eq!(paced.state(), State::Running, "another one is not well yet");
-    paced.silent(&[&name]);
-    assert!(paced.rollout().late.contains_key(&cluster), "what was taken away may have been what it is heard by");
+fn going_offline_after_a_removal_is_detected_immediately() {
+    let (mut fixture, _) = RolloutFixture::new(r#"{"waves": [{"maxConcurrent": 2}]}"#);
+    let two = fixture.hub.facts.variant("ConfigMap", &names(3));
+    fixture.hub.publish_to("c2", &[("web", two)], &["a"]);
+    fixture.hub.approve("web", "r1");
+    let cluster = fixture.hub.bundle("web").removing.0.min().unwrap();
+    let name = fixture.hub.fleet.by_number(cluster).unwrap().0.to_owned();
+    let generation = fixture.hub.generation(&name);
+    fixture.hub.report(&name, "web", generation, None);
+    assert_eq!(fixture.state(), State::Running, "another cluster is not healthy yet");
+    fixture.silent(&[&name]);
+    assert!(fixture.rollout().late.contains_key(&cluster), "the removal may have broken the cluster's connection");
 }
 
 #[test]
-fn what_failed_in_the_canary_does_not_reach_others_because_the_canary_gets_something_else() {
-    let (mut paced, _) = Paced::new(CANARY);
-    let bad = paced.publish("c2", 3);
-    paced.after(15);
+fn fixing_only_the_canary_does_not_release_failed_content_to_others() {
+    let (mut fixture, _) = RolloutFixture::new(CANARY);
+    let bad = fixture.publish("c2", 3);
+    fixture.after(15);
     let (canary, others) = canary();
-    let fix = paced.hub.world.variant("ConfigMap", &names(4));
-    paced.publish_each("c3", &[(fix, &[canary]), (bad, &others)]);
-    paced.after(30);
-    assert_eq!((paced.have(bad), matches!(paced.state(), State::Aborted(_))), (vec![canary], true));
-    paced.order(Order::Retry { cluster: None }).unwrap();
-    paced.is_well(canary, fix);
-    paced.after(10);
-    assert_eq!((paced.have(bad).len(), paced.have(fix)), (2, vec![canary]), "somebody wants it all the same");
+    let fix = fixture.hub.facts.variant("ConfigMap", &names(4));
+    fixture.publish_each("c3", &[(fix, &[canary]), (bad, &others)]);
+    fixture.after(30);
+    assert_eq!((fixture.have(bad), matches!(fixture.state(), State::Aborted(_))), (vec![canary], true));
+    fixture.order(Order::Retry { cluster: None }).unwrap();
+    fixture.is_well(canary, fix);
+    fixture.after(10);
+    assert_eq!((fixture.have(bad).len(), fixture.have(fix)), (2, vec![canary]), "the operator retried it");
 }

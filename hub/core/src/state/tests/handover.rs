@@ -1,4 +1,4 @@
-//! What goes over from one bundle to another, what stays, and what asks for a word.
+//! Tests of transfers between bundles and of the keep, confirm and orphan prune policies.
 
 use proto_model::Permit;
 use proto_model::annotations::Prune;
@@ -16,14 +16,14 @@ fn asking(names: &[(&str, Prune)], orphans: bool) -> Identities {
 }
 
 impl Hub {
-    /// Entries that a publish brings, with the bundles that each moves.
+    /// Publishes a commit and returns the bundles that each resulting entry moves.
     fn entries(&mut self, commit: &str, bundles: &[(&str, Pair)]) -> Vec<Vec<String>> {
         let all: Vec<String> = self.fleet.clusters.keys().cloned().collect();
         for command in self.commands(commit, bundles, &all.iter().map(String::as_str).collect::<Vec<_>>()) {
             self.waiting.push(command);
         }
         let mut out = Vec::new();
-        while let Some(next) = self.waiting.next(&self.fleet, &self.world, &Guard::default(), self.now) {
+        while let Some(next) = self.waiting.next(&self.fleet, &self.facts, &Guard::default(), self.now) {
             assert_eq!(next.complaints, []);
             let moves = next.entry.commands.iter().filter_map(|command| match command {
                 Command::Move(moves) if !moves.clusters.0.is_empty() => Some(moves.bundle.clone()),
@@ -40,9 +40,9 @@ impl Hub {
 }
 
 #[test]
-fn a_renamed_bundle_hands_all_over_in_one_entry() {
+fn renamed_bundle_transfers_everything_in_one_entry() {
     let mut hub = Hub::new(&["a", "b"]);
-    let many = hub.world.variant("ConfigMap", &names(30));
+    let many = hub.facts.variant("ConfigMap", &names(30));
     hub.publish("c1", &[("old", many)]);
     assert_eq!(hub.entries("c2", &[("new", many)]), [["main/new", "main/old"]]);
     let old = hub.bundle("old");
@@ -52,20 +52,20 @@ fn a_renamed_bundle_hands_all_over_in_one_entry() {
 }
 
 #[test]
-fn what_the_successor_does_not_name_counts() {
+fn objects_the_new_owner_omits_count_as_deletions() {
     let mut hub = Hub::new(&["a"]);
-    let all = hub.world.variant("ConfigMap", &some(0..30));
-    let most = hub.world.variant("ConfigMap", &some(0..29));
-    let few = hub.world.variant("ConfigMap", &some(0..10));
+    let all = hub.facts.variant("ConfigMap", &some(0..30));
+    let most = hub.facts.variant("ConfigMap", &some(0..29));
+    let few = hub.facts.variant("ConfigMap", &some(0..10));
     hub.publish("c1", &[("old", all)]);
     hub.publish("c2", &[("new", most)]);
-    assert_eq!(hub.bundle("old").permit(0).deletions, 1, "one goes, the others go over");
-    let mut hub = Hub { world: hub.world, ..Hub::new(&["a"]) };
+    assert_eq!(hub.bundle("old").permit(0).deletions, 1, "one is deleted, the others are transferred");
+    let mut hub = Hub { facts: hub.facts, ..Hub::new(&["a"]) };
     hub.publish("c1", &[("old", all)]);
     hub.publish("c2", &[("new", few)]);
     let old = hub.bundle("old");
-    assert_eq!(old.held.get(&0).map(|hold| hold.objects), Some(20), "too many go");
-    assert!(hub.bundle("new").assigned.is_empty(), "its objects are another one's until that lets them go");
+    assert_eq!(old.held.get(&0).map(|hold| hold.objects), Some(20), "too many deletions");
+    assert!(hub.bundle("new").assigned.is_empty(), "the old bundle still owns the objects");
     hub.approve("old", "r1");
     let old = hub.bundle("old");
     assert!(old.removing.contains(0) && hub.bundle("new").is_at_goal());
@@ -75,7 +75,7 @@ fn what_the_successor_does_not_name_counts() {
 #[test]
 fn two_bundles_swap_objects_in_one_entry() {
     let mut hub = Hub::new(&["a"]);
-    let (one, two) = (hub.world.variant("ConfigMap", &some(0..9)), hub.world.variant("ConfigMap", &some(9..18)));
+    let (one, two) = (hub.facts.variant("ConfigMap", &some(0..9)), hub.facts.variant("ConfigMap", &some(9..18)));
     hub.publish("c1", &[("x", one), ("y", two)]);
     assert_eq!(hub.entries("c2", &[("x", two), ("y", one)]), [["main/x", "main/y"]]);
     assert!(hub.bundle("x").is_at_goal() && hub.bundle("y").is_at_goal());
@@ -83,31 +83,31 @@ fn two_bundles_swap_objects_in_one_entry() {
 }
 
 #[test]
-fn nothing_is_handed_to_a_bundle_that_is_not_there() {
+fn transfer_waits_for_a_held_new_owner() {
     let mut hub = Hub::new(&["a"]);
-    let mine = hub.world.variant("ConfigMap", &some(0..2));
-    let less = hub.world.variant("ConfigMap", &some(0..1));
-    let theirs = hub.world.variant("ConfigMap", &some(10..40));
-    let taken = hub.world.variant("ConfigMap", &some(1..2));
+    let mine = hub.facts.variant("ConfigMap", &some(0..2));
+    let less = hub.facts.variant("ConfigMap", &some(0..1));
+    let theirs = hub.facts.variant("ConfigMap", &some(10..40));
+    let taken = hub.facts.variant("ConfigMap", &some(1..2));
     hub.publish("c1", &[("giver", mine), ("taker", theirs)]);
-    // The taker would lose thirty objects, which the guard holds.
+    // The new owner would delete thirty objects, which the guard holds.
     assert_eq!(hub.entries("c2", &[("giver", less), ("taker", taken)]), [[""; 0]; 0]);
     let giver = hub.bundle("giver");
-    assert!(!giver.is_at_goal() && giver.held.is_empty(), "it waits, and not for the guard");
+    assert!(!giver.is_at_goal() && giver.held.is_empty(), "it waits for the new owner, not for the guard");
     hub.approve("taker", "r1");
     assert!(hub.bundle("taker").is_at_goal() && hub.bundle("giver").is_at_goal());
     assert_eq!(hub.bundle("giver").permit(0), Permit::default());
     assert_eq!(hub.bundle("taker").permit(0).deletions, 30);
 }
 
-/// A spoke that was away for both commits never saw that the object had gone over.
+/// A spoke that was offline for both commits never saw the transfer.
 #[test]
-fn what_is_let_go_again_on_its_way_over_may_be_deleted() {
+fn object_dropped_during_a_transfer_may_be_deleted_by_either_owner() {
     let mut hub = Hub::new(&["a"]);
-    let (both, one) = (hub.world.variant("ConfigMap", &some(0..2)), hub.world.variant("ConfigMap", &some(0..1)));
+    let (both, one) = (hub.facts.variant("ConfigMap", &some(0..2)), hub.facts.variant("ConfigMap", &some(0..1)));
     let (theirs, more) = (
-        hub.world.variant("ConfigMap", &some(5..6)),
-        hub.world.variant("ConfigMap", &["object-1".into(), "object-5".into()]),
+        hub.facts.variant("ConfigMap", &some(5..6)),
+        hub.facts.variant("ConfigMap", &["object-1".into(), "object-5".into()]),
     );
     hub.publish("c1", &[("giver", both), ("taker", theirs)]);
     hub.publish("c2", &[("giver", one), ("taker", more)]);
@@ -115,19 +115,19 @@ fn what_is_let_go_again_on_its_way_over_may_be_deleted() {
     let mut settled = Hub {
         fleet: hub.fleet.clone(),
         waiting: Waiting::new(),
-        world: World(hub.world.0.clone(), BTreeMap::new(), BTreeMap::new()),
+        facts: FakeFacts(hub.facts.0.clone(), BTreeMap::new(), BTreeMap::new()),
         ..hub
     };
     hub = Hub {
         waiting: Waiting::new(),
         fleet: settled.fleet.clone(),
-        world: World(settled.world.0.clone(), BTreeMap::new(), BTreeMap::new()),
+        facts: FakeFacts(settled.facts.0.clone(), BTreeMap::new(), BTreeMap::new()),
         now: settled.now,
         policy: None,
     };
     hub.publish("c3", &[("giver", one), ("taker", theirs)]);
     assert_eq!((hub.bundle("giver").permit(0).deletions, hub.bundle("taker").permit(0).deletions), (1, 1));
-    // One that has seen it has nothing left to delete there.
+    // A spoke that has seen the transfer has nothing left to delete in the old bundle.
     let generation = settled.generation("a");
     settled.report("a", "giver", generation, Some(one));
     settled.publish("c3", &[("giver", one), ("taker", theirs)]);
@@ -135,35 +135,35 @@ fn what_is_let_go_again_on_its_way_over_may_be_deleted() {
 }
 
 #[test]
-fn what_was_to_be_left_by_its_heir_may_be_left_by_who_gave_it() {
+fn previous_owner_inherits_the_orphan_permit() {
     let mut hub = Hub::new(&["a"]);
-    let (both, one) = (hub.world.variant("ConfigMap", &some(0..2)), hub.world.variant("ConfigMap", &some(0..1)));
+    let (both, one) = (hub.facts.variant("ConfigMap", &some(0..2)), hub.facts.variant("ConfigMap", &some(0..1)));
     let leaves = |names: &[&str]| asking(&names.iter().map(|name| (*name, Prune::Delete)).collect::<Vec<_>>(), true);
-    let (theirs, more) = (hub.world.of(leaves(&["object-5"])), hub.world.of(leaves(&["object-1", "object-5"])));
+    let (theirs, more) = (hub.facts.of(leaves(&["object-5"])), hub.facts.of(leaves(&["object-1", "object-5"])));
     hub.publish("c1", &[("giver", both), ("taker", theirs)]);
     hub.publish("c2", &[("giver", one), ("taker", more)]);
-    // The cluster slept through both: the one that goes leaves what it has, and what it was to get.
+    // The cluster missed both commits, so objects are orphaned under either owner.
     hub.publish("c3", &[("giver", one)]);
     assert!(hub.bundle("taker").permit(0).orphan && hub.bundle("giver").permit(0).orphan);
 }
 
 #[test]
-fn what_its_heir_asked_to_keep_is_not_deleted_by_who_gave_it() {
+fn previous_owner_does_not_delete_an_object_the_new_owner_keeps() {
     let mut hub = Hub::new(&["a"]);
-    let (both, one) = (hub.world.variant("ConfigMap", &some(0..2)), hub.world.variant("ConfigMap", &some(0..1)));
-    let kept = hub.world.of(asking(&[("object-1", Prune::Keep), ("object-5", Prune::Delete)], false));
-    let less = hub.world.of(asking(&[("object-5", Prune::Delete)], false));
+    let (both, one) = (hub.facts.variant("ConfigMap", &some(0..2)), hub.facts.variant("ConfigMap", &some(0..1)));
+    let kept = hub.facts.of(asking(&[("object-1", Prune::Keep), ("object-5", Prune::Delete)], false));
+    let less = hub.facts.of(asking(&[("object-5", Prune::Delete)], false));
     hub.publish("c1", &[("giver", both), ("taker", less)]);
     hub.publish("c2", &[("giver", one), ("taker", kept)]);
-    // The cluster slept through both: it has the object, and nobody names it any more.
+    // The cluster missed both commits: it still has the object, and no bundle declares it.
     hub.publish("c3", &[("giver", one), ("taker", less)]);
     assert_eq!((hub.bundle("taker").permit(0), hub.bundle("giver").permit(0).orphan), (Permit::default(), true));
 }
 
 #[test]
-fn moves_that_hand_over_too_early_are_complained_of() {
+fn validation_rejects_a_move_before_the_new_owner() {
     let mut hub = Hub::new(&["a"]);
-    let pair = hub.world.variant("ConfigMap", &names(3));
+    let pair = hub.facts.variant("ConfigMap", &names(3));
     hub.publish("c1", &[("old", pair)]);
     for command in hub.commands("c2", &[("new", pair)], &["a"]) {
         let entry = Entry { parent: hub.fleet.revision, at_unix_millis: hub.now, commands: vec![command] };
@@ -175,7 +175,7 @@ fn moves_that_hand_over_too_early_are_complained_of() {
         ..Default::default()
     };
     let lint = |moves: &[command::BundleMoves]| {
-        guard::lint(&Guard::default(), &mut guard::Losses::new(&hub.fleet, &hub.world), moves)
+        guard::lint(&Guard::default(), &mut guard::Losses::new(&hub.fleet, &hub.facts), moves)
     };
     assert_eq!(lint(&[one("main/old"), one("main/new")]), []);
     let early = guard::Complaint::Early { bundle: "main/old".into(), cluster: 0, to: "main/new".into() };
@@ -183,13 +183,13 @@ fn moves_that_hand_over_too_early_are_complained_of() {
 }
 
 #[test]
-fn what_asks_for_a_word_waits_for_it() {
+fn prune_confirm_waits_for_approval() {
     let mut hub = Hub::new(&["a"]);
-    let both = hub.world.of(asking(&[("a", Prune::Confirm), ("b", Prune::Delete)], false));
-    let less = hub.world.of(asking(&[("b", Prune::Delete)], false));
+    let both = hub.facts.of(asking(&[("a", Prune::Confirm), ("b", Prune::Delete)], false));
+    let less = hub.facts.of(asking(&[("b", Prune::Delete)], false));
     hub.publish("c1", &[("web", both)]);
     hub.publish("c2", &[("web", less)]);
-    assert_eq!(hub.bundle("web").held.get(&0).map(|hold| hold.objects), Some(1), "one object, and yet");
+    assert_eq!(hub.bundle("web").held.get(&0).map(|hold| hold.objects), Some(1), "held although it is only one object");
     hub.approve("web", "r1");
     let web = hub.bundle("web");
     assert!(web.is_at_goal());
@@ -197,38 +197,43 @@ fn what_asks_for_a_word_waits_for_it() {
 }
 
 #[test]
-fn a_bundle_that_orphans_goes_and_leaves_all() {
+fn removing_an_orphaning_bundle_keeps_its_objects() {
     let mut hub = Hub::new(&["a"]);
     let many: Vec<String> = names(30);
     let all: Vec<(&str, Prune)> = many.iter().map(|name| (name.as_str(), Prune::Delete)).collect();
-    let pair = hub.world.of(asking(&all, true));
+    let pair = hub.facts.of(asking(&all, true));
     hub.publish("c1", &[("web", pair)]);
     hub.publish("c2", &[]);
     let web = hub.bundle("web");
     assert!(web.held.is_empty() && web.removing.contains(0) && web.emptied.is_empty(), "{web:?}");
     assert_eq!(web.permit(0), Permit { orphan: true, ..Permit::default() });
-    // It comes back before the cluster heard of that: what it names no more is left there, as was said.
-    let plain = hub.world.variant("ConfigMap", &names(3));
+    // The bundle is added again before the cluster sees the removal. Objects that it no longer declares are still
+    // orphaned.
+    let plain = hub.facts.variant("ConfigMap", &names(3));
     hub.publish("c3", &[("web", plain)]);
     assert_eq!(hub.bundle("web").permit(0), Permit { orphan: true, ..Permit::default() });
-    // Nor does it go with the rest, should that go meanwhile.
+    // They are not deleted either if the bundle is removed again in the meantime.
     let before = hub.fleet.clone();
     hub.publish("c4", &[]);
     assert!(hub.bundle("web").permit(0).orphan, "{:?}", hub.bundle("web").permit(0));
     hub.fleet = before;
     let generation = hub.generation("a");
     hub.report("a", "web", generation, Some(plain));
-    let less = hub.world.variant("ConfigMap", &names(2));
+    let less = hub.facts.variant("ConfigMap", &names(2));
     hub.publish("c4", &[("web", less)]);
-    assert_eq!(hub.bundle("web").permit(0), Permit { deletions: 1, ..Permit::default() }, "from then on as ever");
+    assert_eq!(
+        hub.bundle("web").permit(0),
+        Permit { deletions: 1, ..Permit::default() },
+        "later deletions are permitted as usual"
+    );
 }
 
 #[test]
-fn what_asks_to_be_kept_holds_nothing_up() {
+fn prune_keep_objects_do_not_trigger_the_guard() {
     let mut hub = Hub::new(&["a"]);
     let many: Vec<String> = names(30);
     let all: Vec<(&str, Prune)> = many.iter().map(|name| (name.as_str(), Prune::Keep)).collect();
-    let pair = hub.world.of(asking(&all, false));
+    let pair = hub.facts.of(asking(&all, false));
     hub.publish("c1", &[("web", pair)]);
     hub.publish("c2", &[]);
     let web = hub.bundle("web");

@@ -1,4 +1,4 @@
-//! What waits for the leader gets its turn.
+//! Tests of batching, fairness and stale input in the leader's proposal queue.
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn join(hub: &mut Hub, cluster: &str) {
 }
 
 #[test]
-fn many_attach_in_one_entry_and_who_is_refused_harms_nobody() {
+fn batches_attaches_and_isolates_refused_commands() {
     let mut hub = Hub::new(&[]);
     let admits = Token { names: vec!["*".into()], ..token(100) };
     hub.waiting.push(Command::Token(admits));
@@ -29,7 +29,7 @@ fn many_attach_in_one_entry_and_who_is_refused_harms_nobody() {
     hub.waiting.push(attach("a", 1));
     hub.waiting.push(attach("b", 2));
     let mut sizes = Vec::new();
-    while let Some(next) = hub.waiting.next(&hub.fleet, &hub.world, &Guard::default(), hub.now) {
+    while let Some(next) = hub.waiting.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now) {
         sizes.push((next.entry.commands.len(), hub.fleet.apply(&next.entry).is_ok()));
     }
     assert_eq!(sizes, [(5, true), (1, false), (1, false), (1, true)]);
@@ -37,16 +37,16 @@ fn many_attach_in_one_entry_and_who_is_refused_harms_nobody() {
 }
 
 #[test]
-fn moves_take_turns_with_what_never_pauses() {
+fn steady_commands_do_not_starve_moves() {
     let mut hub = Hub::new(&["a"]);
-    let pair = hub.world.variant("ConfigMap", &names(2));
+    let pair = hub.facts.variant("ConfigMap", &names(2));
     for command in hub.commands("c1", &[("web", pair)], &["a"]) {
         hub.waiting.push(command);
     }
     for turn in 0..3 {
-        // Somebody always has something to say.
+        // Keep the command queue non-empty.
         hub.waiting.push(Command::Token(Token { id: format!("t{turn}"), ..token(1) }));
-        let next = hub.waiting.next(&hub.fleet, &hub.world, &Guard::default(), hub.now).unwrap();
+        let next = hub.waiting.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now).unwrap();
         hub.fleet.apply(&next.entry).unwrap();
     }
     assert!(hub.bundle("web").is_at_goal());
@@ -54,7 +54,7 @@ fn moves_take_turns_with_what_never_pauses() {
 }
 
 #[test]
-fn moves_that_wait_for_room_are_looked_at_again_where_their_bundle_changed() {
+fn queued_moves_are_replanned_when_their_bundle_changes() {
     let mut hub = Hub::new(&[]);
     let all: Vec<String> = (0..3_000).map(|n| format!("c{n}")).collect();
     let declared = all.iter().map(|name| (name.clone(), BTreeMap::from([("a".into(), "b".into())]))).collect();
@@ -62,16 +62,16 @@ fn moves_that_wait_for_room_are_looked_at_again_where_their_bundle_changed() {
         hub.waiting.push(command);
         hub.run();
     }
-    let (all, pair) = (all.iter().map(String::as_str).collect::<Vec<_>>(), hub.world.variant("ConfigMap", &names(2)));
+    let (all, pair) = (all.iter().map(String::as_str).collect::<Vec<_>>(), hub.facts.variant("ConfigMap", &names(2)));
     for command in hub.commands("c1", &[("x", pair), ("y", pair)], &all) {
         hub.waiting.push(command);
     }
     while hub.fleet.bundles.get("main/x").is_none_or(|bundle| bundle.assigned.is_empty()) {
-        let next = hub.waiting.next(&hub.fleet, &hub.world, &Guard::default(), hub.now).unwrap();
+        let next = hub.waiting.next(&hub.fleet, &hub.facts, &Guard::default(), hub.now).unwrap();
         hub.fleet.apply(&next.entry).unwrap();
     }
     assert!(hub.bundle("y").assigned.is_empty(), "no room for both in one entry");
-    let other = hub.world.variant("ConfigMap", &names(3));
+    let other = hub.facts.variant("ConfigMap", &names(3));
     for command in hub.commands("c2", &[("x", pair), ("y", other)], &all) {
         hub.waiting.push(command);
     }
@@ -81,7 +81,7 @@ fn moves_that_wait_for_room_are_looked_at_again_where_their_bundle_changed() {
 }
 
 #[test]
-fn tokens_that_ran_out_make_room() {
+fn expired_tokens_free_capacity() {
     let mut fleet = Fleet::new("h");
     for n in 0..limits::JOIN_TOKENS_MAX {
         let admits = Token { id: format!("t{n}"), names: vec!["*".into()], expires_unix_millis: 10, ..token(1) };
@@ -91,16 +91,16 @@ fn tokens_that_ran_out_make_room() {
         apply(&mut fleet, enrol).unwrap();
     }
     let more = Token { id: "more".into(), ..token(1) };
-    assert!(apply(&mut fleet, Command::Token(more.clone())).is_err(), "none has run out yet");
+    assert!(apply(&mut fleet, Command::Token(more.clone())).is_err(), "no token has expired yet");
     let entry = Entry { parent: fleet.revision, at_unix_millis: 20, commands: vec![Command::Token(more)] };
     fleet.apply(&entry).unwrap();
     assert_eq!(fleet.tokens.len(), 1);
 }
 
 #[test]
-fn what_was_said_in_an_earlier_session_comes_too_late() {
+fn ignores_report_from_an_earlier_session() {
     let mut hub = Hub::new(&["a"]);
-    let pair = hub.world.variant("ConfigMap", &names(1));
+    let pair = hub.facts.variant("ConfigMap", &names(1));
     hub.publish("c1", &[("web", pair)]);
     join(&mut hub, "a");
     let (before, generation) = (hub.session("a"), hub.generation("a"));
@@ -109,7 +109,7 @@ fn what_was_said_in_an_earlier_session_comes_too_late() {
     let now = hub.session("a");
     let healthy = Report { bundle: "main/web".into(), generation, ..hub.a_report(&pair) };
     let degraded = Report { health: Health::Degraded, ..healthy.clone() };
-    // Whoever served the spoke before brings what it remembers after what was said since, and before.
+    // The previous replica forwards its cached report, both before and after the newer one is applied.
     hub.waiting.report("a".into(), now, degraded.clone());
     hub.waiting.report("a".into(), before, healthy.clone());
     hub.run();
@@ -121,7 +121,7 @@ fn what_was_said_in_an_earlier_session_comes_too_late() {
 }
 
 #[test]
-fn a_replica_that_missed_a_replacement_speaks_of_the_cluster_before() {
+fn refuses_attach_for_another_incarnation() {
     let mut hub = Hub::new(&["a"]);
     join(&mut hub, "a");
     let late =
@@ -133,11 +133,11 @@ fn a_replica_that_missed_a_replacement_speaks_of_the_cluster_before() {
     assert_eq!(hub.fleet.apply(&entry(&hub, late(incarnation))), Ok(vec![Answer::Done]));
 }
 
-/// A replica that was cut off brings what it heard long ago, of the same session and the same content.
+/// A partitioned replica forwards an old report with the same session and content.
 #[test]
-fn a_report_from_before_the_assignment_counts_neither_before_nor_after_a_newer_one() {
+fn ignores_stale_report_before_and_after_a_newer_one() {
     let mut hub = Hub::new(&["a"]);
-    let (one, two) = (hub.world.variant("ConfigMap", &names(2)), hub.world.variant("ConfigMap", &names(3)));
+    let (one, two) = (hub.facts.variant("ConfigMap", &names(2)), hub.facts.variant("ConfigMap", &names(3)));
     for (commit, pair) in [("c1", one), ("c2", two), ("c3", one)] {
         hub.publish(commit, &[("web", pair)]);
     }
@@ -150,7 +150,7 @@ fn a_report_from_before_the_assignment_counts_neither_before_nor_after_a_newer_o
     hub.run();
     hub.report("a", "web", 1, Some(one));
     assert_eq!(hub.bundle("web").health(0), Health::Progressing);
-    // It goes on with what is said of this assignment.
+    // Reports on the current assignment still count.
     hub.waiting.report("a".into(), session, Report { health: Health::Healthy, ..newer });
     hub.run();
     assert!(hub.bundle("web").is_settled(0));

@@ -5,8 +5,8 @@ use crate::sync::admission;
 
 impl Hub {
     fn variant_needing(&mut self, rules: u32, objects: &[String]) -> Pair {
-        let pair = self.world.variant("ConfigMap", objects);
-        self.world.2.insert(pair.variant, rules);
+        let pair = self.facts.variant("ConfigMap", objects);
+        self.facts.2.insert(pair.variant, rules);
         pair
     }
 
@@ -34,7 +34,7 @@ fn upgraded_hub() -> Hub {
 }
 
 #[test]
-fn only_the_bundle_that_needs_a_newer_spoke_is_held() {
+fn holds_only_the_bundle_that_needs_a_newer_spoke() {
     let mut hub = upgraded_hub();
     let (before, after) = (hub.variant_needing(1, &names(1)), hub.variant_needing(2, &names(2)));
     let spoke = hub.variant_needing(1, &["spoke".into()]);
@@ -48,7 +48,7 @@ fn only_the_bundle_that_needs_a_newer_spoke_is_held() {
 }
 
 #[test]
-fn an_object_that_moves_to_a_held_bundle_stays_with_its_owner() {
+fn object_moving_to_a_held_bundle_stays_with_its_owner() {
     let mut hub = upgraded_hub();
     let objects = names(2);
     let both = hub.variant_needing(0, &objects);
@@ -61,7 +61,7 @@ fn an_object_that_moves_to_a_held_bundle_stays_with_its_owner() {
 }
 
 #[test]
-fn a_downgraded_spoke_gets_no_further_new_features() {
+fn downgraded_spoke_gets_no_new_features() {
     let mut hub = upgraded_hub();
     hub.connect_spoke("new", 0);
     let pair = hub.variant_needing(2, &names(1));

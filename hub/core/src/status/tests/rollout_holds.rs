@@ -1,8 +1,9 @@
-//! What clusters that wait for their turn in a rollout say.
+//! Tests of the holds on clusters that wait in a rollout.
 
 use super::*;
 use crate::state::command::Bits;
 use crate::state::rollout::{Place, Rollout, Said, State, Step};
+use crate::state::stored_text;
 
 const POLICY: &str = r#"{"waves": [{"name": "canary", "selector": {"matchLabels": {"canary": "true"}}, "soak": "10m"},
     {"name": "regions", "groupBy": "region", "approval": "required", "maxConcurrent": 1, "windows": "cluster"}]}"#;
@@ -11,9 +12,9 @@ fn place(wave: u32) -> Place {
     Place { wave, group: String::new() }
 }
 
-impl Desk {
-    /// The words of a cluster off its goal, with a rollout that somebody brought somewhere.
-    fn waits(&mut self, change: impl FnOnce(&mut Rollout)) -> String {
+impl Fixture {
+    /// The hold on the off-goal cluster, after `change` has set up the rollout.
+    fn rollout_hold(&mut self, change: impl FnOnce(&mut Rollout)) -> String {
         let mut bundle = (*self.fleet.bundles["main/web"]).clone();
         let mut rollout = Rollout::new(1, Digest::default(), Digest::default(), serde_json::from_str(POLICY).unwrap());
         change(&mut rollout);
@@ -24,39 +25,65 @@ impl Desk {
 }
 
 #[test]
-fn whoever_waits_for_its_turn_says_what_for() {
-    let mut desk = Desk::new();
-    desk.see("v1", Sync::Applied, Health::Healthy, None);
-    desk.publish("c2", Some("v2"));
+fn hold_names_the_reason_for_waiting() {
+    let mut fixture = Fixture::new();
+    fixture.see("v1", Sync::Applied, Health::Healthy, None);
+    fixture.publish("c2", Some("v2"));
     let enter = |wave| move |rollout: &mut Rollout| rollout.take(&Step::Enter(place(wave), Bits::default()), 0);
-    assert_eq!(desk.waits(enter(0)), "wave ? its turn comes with regions; canary is under way");
-    let data = |desk: &Desk| desk.bundle().hold.map(|hold| (hold.wave, hold.behind, hold.slots)).unwrap();
-    assert_eq!(data(&desk), (Some("regions".into()), Some("canary".into()), None));
+    assert_eq!(fixture.rollout_hold(enter(0)), "wave ? waiting for wave \"regions\"; wave \"canary\" is running");
+    let data = |fixture: &Fixture| fixture.bundle().hold.map(|hold| (hold.wave, hold.behind, hold.slots)).unwrap();
+    assert_eq!(data(&fixture), (Some("regions".into()), Some("canary".into()), None));
     let soaking = |rollout: &mut Rollout| {
         rollout.take(&Step::Enter(place(0), Bits([7].into())), 0);
         rollout.give(&[7].into(), 0);
         rollout.hear(7, true, 0);
     };
-    assert_eq!(desk.waits(soaking), "wave ? its turn comes with regions; canary soaks for another 10m");
-    let word = "approval ? regions waits for somebody's word: `drover rollout approve main/web`";
-    assert_eq!(desk.waits(enter(1)), word);
+    assert_eq!(
+        fixture.rollout_hold(soaking),
+        "wave ? waiting for wave \"regions\"; wave \"canary\" is soaking for another 10m"
+    );
+    let approval = "approval ? wave \"regions\" is waiting for approval: `drover rollout approve main/web`";
+    assert_eq!(fixture.rollout_hold(enter(1)), approval);
     let taken = |rollout: &mut Rollout| {
         enter(1)(rollout);
         rollout.approved.insert(1, Said::default());
         rollout.give(&[7].into(), 0);
     };
-    assert_eq!(desk.waits(taken), "slot ? it waits for a slot: 1 at a time, and as many are under way");
-    assert_eq!(data(&desk), (Some("regions".into()), None, Some(1)));
+    assert_eq!(
+        fixture.rollout_hold(taken),
+        "slot ? waiting for a free slot: the wave updates 1 at a time (maxConcurrent)"
+    );
+    assert_eq!(data(&fixture), (Some("regions".into()), None, Some(1)));
     let by = || Said { who: "ann".into(), why: "it hurts".into() };
     let paused = |rollout: &mut Rollout| rollout.state = State::Paused(by());
-    assert_eq!(desk.waits(paused), "paused ? the rollout was paused by ann: it hurts");
-    let failed = desk.waits(|rollout| rollout.state = State::Failed(place(0)));
+    assert_eq!(fixture.rollout_hold(paused), "paused ? the rollout was paused by ann: it hurts");
+    let failed = fixture.rollout_hold(|rollout| rollout.state = State::Failed(place(0)));
     assert!(
-        failed.starts_with("failed ? too many clusters failed in canary; `drover rollout resume main/web`"),
+        failed.starts_with(
+            "failed ? too many clusters failed in wave \"canary\"; push a fix or run `drover rollback main/web`"
+        ),
         "{failed}"
     );
-    assert_eq!(data(&desk), (Some("regions".into()), Some("canary".into()), None));
-    // What is wrong with the cluster itself comes first.
-    desk.connect(false);
-    assert!(desk.waits(enter(1)).starts_with("offline 7000 "), "{}", desk.hold());
+    assert_eq!(data(&fixture), (Some("regions".into()), Some("canary".into()), None));
+    // A problem with the cluster itself takes precedence.
+    fixture.connect(false);
+    assert!(fixture.rollout_hold(enter(1)).starts_with("offline 7000 "), "{}", fixture.hold());
+}
+
+#[test]
+fn blocked_release_shows_a_readable_reason() {
+    let mut fixture = Fixture::new();
+    fixture.publish("c2", Some("v2"));
+    let stored = Said { who: stored_text::HUB.into(), why: stored_text::REPEATS_FAILED_CONTENT.into() };
+    let block = |rollout: &mut Rollout| rollout.state = State::Aborted(stored.clone());
+    let prefix = "aborted ? the rollout was aborted by drover-hub: Git still asks for a release that failed";
+    assert_eq!(fixture.rollout_hold(block), format!("{prefix}, was aborted or was rolled back earlier"));
+
+    fixture.rollout_hold(|rollout| rollout.failed = Bits([0].into()));
+    let mut bundle = (*fixture.fleet.bundles["main/web"]).clone();
+    bundle.past.push_back(fixture.fleet.past(&bundle, bundle.rollout.as_ref().unwrap(), 1));
+    fixture.fleet.bundles.insert("main/web".into(), Arc::new(bundle));
+    assert_eq!(fixture.rollout_hold(block), format!("{prefix} on a"));
+    let shown = rollouts(&fixture.fleet, &fixture, &[]).remove(0).rollout;
+    assert!(matches!(&shown.state, State::Aborted(by) if by.why.ends_with("failed on a")), "{shown:?}");
 }

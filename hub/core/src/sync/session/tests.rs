@@ -1,4 +1,4 @@
-//! Tests of a spoke's stream: what is sent, in which order, and what a peer can't make it do.
+//! Tests of a spoke's stream: the messages sent, their order, and the handling of invalid requests.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use proto_model::{Assignment, Permit, Variables};
@@ -84,7 +84,7 @@ fn head(items: &[Item]) -> &Delta {
 }
 
 #[test]
-fn a_current_spoke_gets_a_welcome_and_nothing_else() {
+fn current_spoke_gets_only_a_welcome() {
     let now = target(3, &[("main/web", "v1")]);
     let mut session = open(Some(&now), now.clone());
     assert_eq!(drain(&mut session), [Item::Welcome { want_holding: false, want_reports: false, want_recount: false }]);
@@ -92,7 +92,7 @@ fn a_current_spoke_gets_a_welcome_and_nothing_else() {
 }
 
 #[test]
-fn an_empty_spoke_gets_the_list_and_every_body() {
+fn empty_spoke_gets_the_delta_and_every_body() {
     let mut session = open(None, target(1, &[("main/web", "v1")]));
     let items = drain(&mut session);
     assert_eq!(head(&items).set.len(), 1);
@@ -107,7 +107,7 @@ fn an_empty_spoke_gets_the_list_and_every_body() {
 }
 
 #[test]
-fn a_change_sends_what_differs_against_what_is_held() {
+fn change_sends_only_diffs() {
     let held = target(1, &[("main/web", "v1")]);
     let mut session = open(Some(&held), held.clone());
     drain(&mut session);
@@ -124,20 +124,20 @@ fn a_change_sends_what_differs_against_what_is_held() {
 }
 
 #[test]
-fn changes_during_a_delta_are_folded_into_the_next() {
+fn changes_during_a_delta_are_merged_into_the_next() {
     let mut session = open(None, target(1, &[("main/web", "v1")]));
     let first = drain(&mut session);
     session.retarget(target(2, &[("main/web", "v2")]));
     session.retarget(target(3, &[("main/web", "v2"), ("main/db", "v1")]));
     assert_eq!(drain(&mut session), []);
     let root = head(&first).root;
-    let news = session.receive(ToHub::Ack { generation: 1, root });
-    assert_eq!(news, Some(News::Acked(1)));
+    let event = session.receive(ToHub::Ack { generation: 1, root });
+    assert_eq!(event, Some(News::Acked(1)));
     assert_eq!(head(&drain(&mut session)).fence.generation, 3);
 }
 
 #[test]
-fn an_unknown_root_is_listed_first() {
+fn unknown_root_requests_a_listing() {
     let held = target(1, &[("main/old", "v1")]);
     let mut session = open(Some(&held), target(4, &[("main/web", "v2")]));
     assert_eq!(drain(&mut session), [list_wanted()]);
@@ -148,7 +148,7 @@ fn an_unknown_root_is_listed_first() {
 }
 
 #[test]
-fn a_hub_that_was_recovered_hears_first_what_is_held() {
+fn recovered_hub_resyncs_first() {
     let held = target(7, &[("main/web", "v1")]);
     let hello = hello(held.fence.clone(), held.root());
     let mut session = Session::open(&hello, None, None).unwrap();
@@ -159,10 +159,10 @@ fn a_hub_that_was_recovered_hears_first_what_is_held() {
     assert_eq!(session.receive(ToHub::Holding(holding(&held.entries))), Some(News::Recounted));
     assert_eq!(drain(&mut session), []);
     assert!(!session.is_current() && session.is_counting());
-    // Once that is in the log, a hub that does not know it has seen the cluster join again, and asks in another session.
+    // Once the resync is in the log, this session does not ask again, even without a target.
     session.counted();
     assert!(!session.is_counting());
-    // What it holds becomes what it was assigned: it hears of the new epoch, and of nothing else.
+    // The hub adopts the spoke's assignments, so the delta carries only the new epoch.
     let mut next = held.clone();
     next.fence = Fence { epoch: 2, generation: 8, ..held.fence.clone() };
     session.retarget(next);
@@ -174,7 +174,7 @@ fn a_hub_that_was_recovered_hears_first_what_is_held() {
 }
 
 #[test]
-fn a_generation_with_the_same_content_is_a_head_alone() {
+fn unchanged_content_sends_only_the_delta_header() {
     let held = target(1, &[("main/web", "v1")]);
     let mut session = open(Some(&held), target(2, &[("main/web", "v1")]));
     let items = drain(&mut session);
@@ -183,7 +183,7 @@ fn a_generation_with_the_same_content_is_a_head_alone() {
 }
 
 #[test]
-fn a_refused_generation_is_sent_once_more_and_then_after_a_while() {
+fn rejected_generation_is_resent_once_and_then_on_retry() {
     let mut session = open(None, target(1, &[("main/web", "v1")]));
     drain(&mut session);
     let nack = || ToHub::Nack { generation: 1, message: "no".into() };
@@ -195,7 +195,7 @@ fn a_refused_generation_is_sent_once_more_and_then_after_a_while() {
     assert_eq!(drain(&mut session), []);
     assert!(!session.is_under_way());
     session.try_again();
-    assert_eq!(head(&drain(&mut session)).fence.generation, 1, "the reason may have passed");
+    assert_eq!(head(&drain(&mut session)).fence.generation, 1, "the cause may have been temporary");
     session.receive(nack());
     session.receive(ToHub::Holding(BTreeMap::new()));
     session.receive(nack());
@@ -204,7 +204,7 @@ fn a_refused_generation_is_sent_once_more_and_then_after_a_while() {
 }
 
 #[test]
-fn a_spoke_ahead_of_its_hub_is_not_served() {
+fn refuses_a_spoke_that_is_ahead_of_the_hub() {
     let ahead = target(9, &[]);
     let refused = Session::open(&hello(ahead.fence.clone(), ahead.root()), Some(target(3, &[])), None);
     assert_eq!(refused.err(), Some(Refusal::ForeignFence));
@@ -215,33 +215,33 @@ fn a_spoke_ahead_of_its_hub_is_not_served() {
 }
 
 #[test]
-fn an_ack_of_something_else_ends_the_stream() {
+fn mismatched_ack_is_a_protocol_error() {
     let mut session = open(None, target(1, &[("main/web", "v1")]));
-    let news = session.receive(ToHub::Ack { generation: 1, root: digest("x") });
-    assert!(matches!(news, Some(News::Protocol(_))));
+    let event = session.receive(ToHub::Ack { generation: 1, root: digest("x") });
+    assert!(matches!(event, Some(News::Protocol(_))));
     assert!(!session.is_current());
 }
 
 #[test]
-fn a_spoke_gets_nothing_that_is_not_assigned_to_it() {
+fn spoke_cannot_request_unassigned_content() {
     let mut session = open(None, target(1, &[("main/web", "v1")]));
     drain(&mut session);
     for _ in 0..2 {
         session.receive(ToHub::Need {
             variants: vec![digest("v2"), digest("v1")],
-            bodies: vec![digest("nobody's"), digest("b1")],
+            bodies: vec![digest("unassigned"), digest("b1")],
         });
     }
     let whole = drain(&mut session);
     assert_eq!(
         whole,
         [Item::Variant { digest: digest("v1"), base: None }, Item::Body { digest: digest("b1"), base: None },],
-        "once, however often it asks"
+        "repeated requests are answered once"
     );
 }
 
 #[test]
-fn what_the_spoke_lacks_is_sent_whole() {
+fn requested_body_is_sent_in_full() {
     let mut session = open(None, target(1, &[("main/web", "v1")]));
     drain(&mut session);
     session.receive(ToHub::Need { variants: vec![], bodies: vec![digest("b1")] });
@@ -249,30 +249,31 @@ fn what_the_spoke_lacks_is_sent_whole() {
 }
 
 fn suspended(id: u64) -> Suspensions {
-    let (who, why) = ("ada".to_owned(), "an audit".to_owned());
-    let one = Suspension { id, who, why, at_unix_millis: 1_000, until_unix_millis: 9_000 };
+    let (actor, reason) = ("ada".to_owned(), "an audit".to_owned());
+    let one = Suspension { id, who: actor, why: reason, at_unix_millis: 1_000, until_unix_millis: 9_000 };
     [("main/web".to_owned(), one)].into()
 }
 
 #[test]
-fn a_spoke_is_told_what_is_suspended_before_any_delta_and_once() {
-    let heeds = |suspended| Hello { suspends: 1, suspended, ..hello(Fence::default(), assign::root(&BTreeMap::new())) };
+fn suspensions_are_sent_once_and_before_any_delta() {
+    let supporting =
+        |suspended| Hello { suspends: 1, suspended, ..hello(Fence::default(), assign::root(&BTreeMap::new())) };
     let session = |hello: &Hello| Session::open(hello, Some(target(1, &[("main/web", "v1")])), None).unwrap();
-    let mut told_first = session(&heeds(false));
-    told_first.suspend(&suspended(3));
-    let items = drain(&mut told_first);
+    let mut current = session(&supporting(false));
+    current.suspend(&suspended(3));
+    let items = drain(&mut current);
     assert!(matches!(&items[..3], [Item::Welcome { .. }, Item::Suspensions(_), Item::Delta(_)]), "{items:?}");
-    told_first.suspend(&suspended(3));
-    assert_eq!(drain(&mut told_first), []);
-    told_first.suspend(&suspended(4));
-    assert_eq!(drain(&mut told_first), [Item::Suspensions(suspended(4))], "a delta under way does not hold it up");
-    // Where there is nothing to say, nothing is said; but what the spoke holds still must end.
+    current.suspend(&suspended(3));
+    assert_eq!(drain(&mut current), []);
+    current.suspend(&suspended(4));
+    assert_eq!(drain(&mut current), [Item::Suspensions(suspended(4))], "a delta in flight does not delay it");
+    // An empty list is sent only if the spoke still has suspensions to end.
     let nothing = Suspensions::new();
     for (holds, count) in [(false, 0), (true, 1)] {
-        let mut fresh = session(&heeds(holds));
+        let mut fresh = session(&supporting(holds));
         fresh.suspend(&nothing);
-        let said = drain(&mut fresh).iter().filter(|item| matches!(item, Item::Suspensions(_))).count();
-        assert_eq!(said, count);
+        let sent = drain(&mut fresh).iter().filter(|item| matches!(item, Item::Suspensions(_))).count();
+        assert_eq!(sent, count);
     }
     // An older spoke does not know the message.
     let mut old = session(&hello(Fence::default(), assign::root(&BTreeMap::new())));
@@ -281,9 +282,9 @@ fn a_spoke_is_told_what_is_suspended_before_any_delta_and_once() {
 }
 
 #[test]
-fn what_is_told_is_how_much_is_left() {
-    let told = told(&suspended(3), 4_000);
-    assert_eq!(told["main/web"].left_millis, 5_000);
-    assert!(super::told(&suspended(3), 9_000).is_empty(), "what is over is not told");
-    assert_eq!(super::told(&suspended(3), 0)["main/web"].left_millis, 8_000, "a clock that was set back");
+fn suspensions_are_sent_with_their_remaining_time() {
+    let reported = told(&suspended(3), 4_000);
+    assert_eq!(reported["main/web"].left_millis, 5_000);
+    assert!(told(&suspended(3), 9_000).is_empty(), "expired suspensions are not sent");
+    assert_eq!(told(&suspended(3), 0)["main/web"].left_millis, 8_000, "a clock that was set back");
 }
