@@ -76,15 +76,11 @@ pub fn plan<'a>(
     let moves = groups.into_iter().map(|group| {
         let members: Vec<&Draft<'_>> = group.into_iter().filter_map(|at| plans.get(at)).collect();
         let clusters = chunk(&members);
-        let moves = members
-            .iter()
-            .map(|bundle_plan| bundle_plan.moves(fleet.level, hub, &clusters))
-            .filter(|moves| is_news(fleet, moves));
+        let moves =
+            members.iter().map(|plan| plan.moves(fleet.level, hub, &clusters)).filter(|moves| is_news(fleet, moves));
         moves.collect::<Vec<_>>()
     });
-    waiting.extend(
-        plans.iter().filter(|bundle_plan| bundle_plan.hangs_on_others()).map(|bundle_plan| bundle_plan.name.to_owned()),
-    );
+    waiting.extend(plans.iter().filter(|plan| plan.hangs_on_others()).map(|plan| plan.name.to_owned()));
     let groups = moves.filter(|group| !group.is_empty()).collect();
     Moves { parent: fleet.revision, groups, waiting, again_at_millis }
 }
@@ -98,7 +94,7 @@ fn drafts<'a, 'b>(
     hub: &Guard,
     dirty: impl IntoIterator<Item = &'b String>,
 ) -> (Vec<Draft<'a>>, BTreeSet<String>) {
-    let (mut plans, mut calculator) = (Vec::new(), Losses::new(fleet, facts));
+    let (mut plans, mut cache) = (Vec::new(), Losses::new(fleet, facts));
     let (mut partial, mut observed) = (BTreeSet::new(), BTreeSet::new());
     let mut names: Vec<String> = dirty.into_iter().cloned().collect();
     index.follow(fleet, facts);
@@ -106,52 +102,51 @@ fn drafts<'a, 'b>(
         // A goal from before a hub recovery would redeploy old content.
         let known = fleet.bundles.get_key_value(&name).filter(|(_, bundle)| !bundle.stale);
         let Some((name, bundle)) = known.filter(|_| observed.insert(name)) else { continue };
-        let members = index.members(name, bundle, &mut calculator);
-        let mut bundle_plan = Draft::new(name, bundle, members);
-        let eligible = &bundle_plan.members.off
-            - barred(index, fleet, name, bundle)
-            - bundle_plan.members.unsupported(&index.standing);
-        bundle_plan.losses = calculator.of(name, bundle, &eligible & &bundle_plan.members.losing);
-        let with_removals: RoaringBitmap = bundle_plan.losses.keys().copied().collect();
-        bundle_plan.open = (&eligible - &bundle_plan.members.losing - &bundle_plan.members.blind) | with_removals;
-        if bundle_plan.open != eligible {
+        let members = index.members(name, bundle, &mut cache);
+        let mut plan = Draft::new(name, bundle, members);
+        let eligible =
+            &plan.members.off - barred(index, fleet, name, bundle) - plan.members.unsupported(&index.standing);
+        plan.losses = cache.of(name, bundle, &eligible & &plan.members.losing);
+        let with_removals: RoaringBitmap = plan.losses.keys().copied().collect();
+        plan.open = (&eligible - &plan.members.losing - &plan.members.blind) | with_removals;
+        if plan.open != eligible {
             partial.insert(name.clone());
         }
-        names.extend(bundle_plan.losses.values().flat_map(|removals| &removals.waits).cloned());
+        names.extend(plan.losses.values().flat_map(|removals| &removals.waits).cloned());
         // Also after the last wave: clusters that catch up can change health, and deferred clusters can reconnect.
         let is_active = |rollout: &Arc<Rollout>| rollout.counts_time() || !rollout.aside.is_empty();
         let has_rollout = bundle.rollout.as_ref().is_some_and(is_active);
-        if bundle_plan.open.is_empty() && bundle.held.is_empty() && !has_rollout {
+        if plan.open.is_empty() && bundle.held.is_empty() && !has_rollout {
             continue;
         }
-        bundle_plan.blocked = index.blocked(&bundle_plan.members, &mut calculator);
-        bundle_plan.held = guard::guarded(bundle, hub, &bundle_plan.losses, fleet.at_unix_millis).into_iter().collect();
-        bundle_plan.held |= guard::doubted(fleet, facts, (name, bundle), &bundle_plan.losses);
+        plan.blocked = index.blocked(&plan.members, &mut cache);
+        plan.held = guard::guarded(bundle, hub, &plan.losses, fleet.at_unix_millis).into_iter().collect();
+        plan.held |= guard::doubted(fleet, facts, (name, bundle), &plan.losses);
         // Two removals always need approval: a bundle that left Git together with the cluster's declaration, as in an
         // emptied repository, and a bundle that a cluster reported after a recovery but has no goal for, which the hub
         // may have forgotten.
-        let mut needs_approval = &index.standing.undeclared | (&bundle.found.0 - &bundle_plan.members.wanted);
-        needs_approval &= &bundle_plan.open;
-        bundle_plan.held.extend(needs_approval.iter().filter(|cluster| !guard::is_approved(bundle, *cluster)));
+        let mut needs_approval = &index.standing.undeclared | (&bundle.found.0 - &plan.members.wanted);
+        needs_approval &= &plan.open;
+        plan.held.extend(needs_approval.iter().filter(|cluster| !guard::is_approved(bundle, *cluster)));
         for (_, clusters) in index.queued.awaited(fleet, facts, name, bundle) {
-            bundle_plan.late |= clusters & &bundle_plan.open;
+            plan.late |= clusters & &plan.open;
         }
         // Do not ask for approval to delete objects that will be transferred.
-        bundle_plan.held -= &bundle_plan.late;
-        plans.push(bundle_plan);
+        plan.held -= &plan.late;
+        plans.push(plan);
     }
     // Make the result independent of the order of `dirty`.
-    plans.sort_by_key(|bundle_plan| bundle_plan.name);
+    plans.sort_by_key(|plan| plan.name);
     (plans, partial)
 }
 
 /// Clusters that keep their assignment whatever the goal: undeclared, suspended, or not resynchronized since a
 /// recovery.
 fn barred(index: &Survey, fleet: &Fleet, name: &str, bundle: &Bundle) -> RoaringBitmap {
-    let cluster_index = &index.standing;
-    let mut barred = cluster_index.uncounted.clone();
+    let clusters = &index.standing;
+    let mut barred = clusters.uncounted.clone();
     if bundle.declared {
-        barred |= &cluster_index.undeclared;
+        barred |= &clusters.undeclared;
     }
     let suspended = fleet.suspensions.keys().filter(|cluster| fleet.suspension(cluster, name).is_some());
     barred.extend(suspended.filter_map(|cluster| Some(fleet.clusters.get(cluster)?.number)));
@@ -171,8 +166,8 @@ fn take_turns(
         handover::go_along(plans);
         // A cluster that cannot move must not use up a slot, so evaluate again without it.
         let mut changed = false;
-        for bundle_plan in &mut *plans {
-            changed |= bundle_plan.wait_where_it_stays();
+        for plan in &mut *plans {
+            changed |= plan.wait_where_it_stays();
         }
         if !changed {
             return again;
@@ -188,27 +183,27 @@ fn pace(
     plans: &mut [Draft<'_>],
 ) -> BTreeMap<String, u64> {
     let mut again = BTreeMap::new();
-    for bundle_plan in plans {
-        let Some((evaluation, in_window)) = rollout_gate::look(observed, bundle_plan) else { continue };
-        again.extend(evaluation.again_at_millis.map(|at| (bundle_plan.name.to_owned(), at)));
-        bundle_plan.meanwhile = fallback::meanwhile(fleet, guard_context, observed.0, bundle_plan, &evaluation.start);
-        (bundle_plan.start, bundle_plan.steps) = (Some(evaluation.start), evaluation.steps);
-        (bundle_plan.bounds, bundle_plan.in_window) = (evaluation.bounds, in_window);
+    for plan in plans {
+        let Some((evaluation, in_window)) = rollout_gate::look(observed, plan) else { continue };
+        again.extend(evaluation.again_at_millis.map(|at| (plan.name.to_owned(), at)));
+        plan.meanwhile = fallback::meanwhile(fleet, guard_context, observed.0, plan, &evaluation.start);
+        (plan.start, plan.steps) = (Some(evaluation.start), evaluation.steps);
+        (plan.bounds, plan.in_window) = (evaluation.bounds, in_window);
     }
     again
 }
 
 /// The clusters in which a group of bundles moves in the next entry.
 fn chunk(group: &[&Draft<'_>]) -> RoaringBitmap {
-    let all = group.iter().fold(RoaringBitmap::new(), |all, bundle_plan| all | bundle_plan.free());
+    let all = group.iter().fold(RoaringBitmap::new(), |all, plan| all | plan.free());
     all.into_iter().take((limits::MOVES_PER_ENTRY_MAX / group.len().max(1)).max(1)).collect()
 }
 
 /// The fleet-wide guard: if this plan would exceed the fleet's daily deletion limit, holds every move with counted
 /// deletions and returns true. Moves of later waves are counted when their wave runs.
 fn hold_fleet_wide(fleet: &Fleet, facts: &impl Facts, hub: &Guard, plans: &mut [Draft<'_>]) -> bool {
-    let unapproved = |bundle_plan: &Draft<'_>| {
-        let deleting = bundle_plan.losers().filter(|(cluster, _)| !guard::is_approved(bundle_plan.bundle, *cluster));
+    let unapproved = |plan: &Draft<'_>| {
+        let deleting = plan.losers().filter(|(cluster, _)| !guard::is_approved(plan.bundle, *cluster));
         deleting.map(|(cluster, removals)| (cluster, removals.counted)).collect::<Vec<_>>()
     };
     let counted: u64 = plans.iter().flat_map(unapproved).map(|(_, counted)| counted).sum();
@@ -219,9 +214,9 @@ fn hold_fleet_wide(fleet: &Fleet, facts: &impl Facts, hub: &Guard, plans: &mut [
     if recent + counted <= guard::fleet_allowance(fleet, hub, facts) {
         return false;
     }
-    for bundle_plan in plans {
-        let more = unapproved(bundle_plan).into_iter().filter(|(_, counted)| *counted > 0);
-        bundle_plan.held.extend(more.map(|(cluster, _)| cluster));
+    for plan in plans {
+        let more = unapproved(plan).into_iter().filter(|(_, counted)| *counted > 0);
+        plan.held.extend(more.map(|(cluster, _)| cluster));
     }
     true
 }

@@ -141,7 +141,7 @@ impl Stage {
         let mut simulation = Self {
             fleet: Fleet::new("simulation"),
             waiting: Waiting::new(),
-            desk: SimulatedStatus { facts: scenario.facts.clone(), offline, around: Around::default() },
+            desk: SimulatedStatus { facts: scenario.facts.clone(), offline, inputs: Around::default() },
             play: scenario,
             maintenance: Arc::default(),
             heard: Heard::default(),
@@ -154,8 +154,8 @@ impl Stage {
         simulation.people()?;
         let wanted: BTreeMap<String, Change> = simulation.play.bundles.clone();
         let first = |change: &Change| {
-            let there = change.goal.iter().flat_map(|(_, clusters)| clusters).cloned().collect();
-            Change { goal: vec![(before, there)], policy: Arc::clone(&change.policy) }
+            let targets = change.goal.iter().flat_map(|(_, clusters)| clusters).cloned().collect();
+            Change { goal: vec![(before, targets)], policy: Arc::clone(&change.policy) }
         };
         simulation.publish("before", wanted.iter().map(|(name, one)| (name.clone(), first(one))), false)?;
         simulation.due.clear();
@@ -230,7 +230,7 @@ impl Stage {
         let (minute, now) = (Some(self.unix_millis() / 60_000), self.unix_millis());
         self.waiting.look_around(&self.fleet, self.heard.clone(), Arc::clone(&self.maintenance), minute);
         let _ = self.waiting.mind_clocks(&self.fleet, now, self.now + 1);
-        self.desk.around = self.waiting.around().clone();
+        self.desk.inputs = self.waiting.around().clone();
         while let Some(next) = self.waiting.next(&self.fleet, &self.desk, &anything(), now) {
             self.fleet.apply(&next.entry)?;
             for command in &next.entry.commands {
@@ -320,8 +320,8 @@ impl Stage {
                 let failed = wave.troubles.iter().filter(|problem| problem.has_failed);
                 failed.for_each(|one| self.tell(&view.bundle, format!("{} failed", one.cluster)));
             }
-            if let State::Failed(wave_group) = &view.rollout.state {
-                let wave = title(&view.rollout.policy, wave_group);
+            if let State::Failed(group) = &view.rollout.state {
+                let wave = title(&view.rollout.policy, group);
                 self.tell(&view.bundle, format!("the rollout stops: too many clusters failed in {wave}"));
             }
         }
@@ -339,10 +339,10 @@ impl Stage {
             self.tell(bundle, format!("{title} needs approval (granted in this simulation)"));
             self.acts += 1;
             let action = Deed::Rollout { bundle: bundle.clone(), goal: *goal, order: Order::Approve { wave: *wave } };
-            let operator_request =
+            let request =
                 Act { request: format!("{}", self.acts), who: "simulation".into(), why: String::new(), deed: action };
             // The queue is empty here, so it cannot be full.
-            let _ = self.waiting.operate(operator_request);
+            let _ = self.waiting.operate(request);
         }
         !pending.is_empty()
     }

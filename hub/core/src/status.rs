@@ -131,30 +131,27 @@ impl BundleView {
 #[must_use]
 pub fn clusters(
     fleet: &Fleet,
-    status_source: &impl Memory,
+    replica: &impl Memory,
     only_clusters: &[String],
     only_bundles: &[String],
 ) -> Vec<ClusterView> {
     let wanted = |only: &[String], name: &String| only.is_empty() || only.contains(name);
-    let defects = defects(fleet, status_source);
-    let rollout_holds = rollout_holds::Turns::new(fleet, status_source.around());
+    let defects = defects(fleet, replica);
+    let holds = rollout_holds::Turns::new(fleet, replica.around());
     fleet
         .clusters
         .iter()
         .filter(|(name, _)| wanted(only_clusters, name))
         .map(|(name, known)| {
-            let connection = status_source.connection(name);
+            let connection = replica.connection(name);
             let bundles = fleet
                 .bundles
                 .iter()
                 .filter(|(bundle, _)| wanted(only_bundles, bundle))
                 .filter_map(|(bundle_name, bundle)| {
                     let (connection, defect) = (connection.as_ref(), defects.get(bundle_name));
-                    ClusterBundle { cluster: name, known, full: bundle_name, bundle, connection, defect }.view(
-                        fleet,
-                        status_source,
-                        &rollout_holds,
-                    )
+                    ClusterBundle { cluster: name, known, full: bundle_name, bundle, connection, defect }
+                        .view(fleet, replica, &holds)
                 })
                 .collect();
             ClusterView {
@@ -176,9 +173,9 @@ pub fn clusters(
 }
 
 /// The defects at the heads of all sources, by bundle.
-fn defects(fleet: &Fleet, status_source: &impl Memory) -> BTreeMap<String, Defect> {
+fn defects(fleet: &Fleet, replica: &impl Memory) -> BTreeMap<String, Defect> {
     let heads = fleet.sources.values().filter_map(|source| source.head.as_ref());
-    heads.flat_map(|head| status_source.defects(&head.defects)).collect()
+    heads.flat_map(|head| replica.defects(&head.defects)).collect()
 }
 
 /// One bundle in one cluster, with the state needed to explain it.
@@ -193,19 +190,14 @@ struct ClusterBundle<'a> {
 
 impl ClusterBundle<'_> {
     /// `None` if the bundle neither targets the cluster nor is deployed there.
-    fn view(
-        &self,
-        fleet: &Fleet,
-        status_source: &impl Memory,
-        rollout_holds: &rollout_holds::Turns<'_>,
-    ) -> Option<BundleView> {
-        let view = self.without_hold(fleet, status_source)?;
-        let hold = hold::of_bundle(fleet, status_source, rollout_holds, self, &view);
+    fn view(&self, fleet: &Fleet, replica: &impl Memory, holds: &rollout_holds::Turns<'_>) -> Option<BundleView> {
+        let view = self.without_hold(fleet, replica)?;
+        let hold = hold::of_bundle(fleet, replica, holds, self, &view);
         Some(BundleView { hold, ..view })
     }
 
-    fn without_hold(&self, fleet: &Fleet, status_source: &impl Memory) -> Option<BundleView> {
-        let Self { cluster, known, full: bundle_name, bundle, connection, defect } = *self;
+    fn without_hold(&self, fleet: &Fleet, replica: &impl Memory) -> Option<BundleView> {
+        let Self { cluster, known, full: name, bundle, connection, defect } = *self;
         let number = known.number;
         let assigned = fleet.assigned(bundle, number);
         // The goal from Git, even if it is still queued.
@@ -215,36 +207,33 @@ impl ClusterBundle<'_> {
             return None;
         }
         // Ignore reports from before this assignment, including those of a replaced cluster.
-        let report = status_source.report(cluster, bundle_name).filter(|report| match assigned {
+        let report = replica.report(cluster, name).filter(|report| match assigned {
             Some(pair) => report.is_about(pair.variant, pair.variables) && !bundle.is_late(number, report.generation),
             None => removing,
         });
-        let seen = bundle.seen(number);
-        let sync = match seen.0 {
+        let status = bundle.seen(number);
+        let sync = match status.0 {
             Sync::Pending if removing => Sync::Removing,
             other => other,
         };
         let connected = connection.is_some_and(|one| one.connected);
-        let reported_suspended = seen.2 & 2 != 0;
+        let reported_suspended = status.2 & 2 != 0;
         let suspensions =
-            suspension::of_bundle(fleet, (cluster, bundle_name), connection, reported_suspended, report.as_deref());
+            suspension::of_bundle(fleet, (cluster, name), connection, reported_suspended, report.as_deref());
         // A disconnected cluster's health has been Unknown since its last message.
         let disconnected_at = connection.filter(|one| !one.connected).map_or(0, |one| one.seen_unix_millis);
-        let since = report
-            .as_ref()
-            .and_then(|_| status_source.since_unix_millis(cluster, bundle_name))
-            .map(|at| at.max(disconnected_at));
+        let since =
+            report.as_ref().and_then(|_| replica.since_unix_millis(cluster, name)).map(|at| at.max(disconnected_at));
         Some(BundleView {
-            bundle: bundle_name.to_owned(),
-            commit: assigned
-                .and_then(|pair| commit(fleet, (bundle_name, bundle), number, &pair.variant, defect.is_some())),
+            bundle: name.to_owned(),
+            commit: assigned.and_then(|pair| commit(fleet, (name, bundle), number, &pair.variant, defect.is_some())),
             variant: assigned.map(|pair| pair.variant),
             goal_variant: goal.map(|pair| pair.variant),
             is_at_goal: assigned == goal && !removing,
             sync,
             // The last reported health cannot be trusted while the spoke is disconnected.
-            health: if connected { seen.1 } else { Health::Unknown },
-            drifted: seen.2 & 1 != 0,
+            health: if connected { status.1 } else { Health::Unknown },
+            drifted: status.2 & 1 != 0,
             suspended: reported_suspended || suspensions.iter().any(|one| one.at_hub && !one.is_ignored),
             suspensions,
             hold: None,
@@ -260,12 +249,12 @@ impl ClusterBundle<'_> {
 /// content.
 fn commit(
     fleet: &Fleet,
-    (bundle_name, bundle): (&str, &Bundle),
+    (name, bundle): (&str, &Bundle),
     number: u32,
     variant: &Digest,
     is_defective: bool,
 ) -> Option<String> {
-    let source = fleet.sources.get(bundle_name.split('/').next()?)?;
+    let source = fleet.sources.get(name.split('/').next()?)?;
     if bundle.wanted().0.get(&number) == bundle.assigned.get(&number) && !is_defective {
         return source.head.as_ref().map(|head| head.commit.clone());
     }

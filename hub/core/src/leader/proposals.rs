@@ -59,16 +59,16 @@ struct Planned {
 impl Planned {
     /// Whether the planner would still produce the same moves.
     fn holds(&self, fleet: &Fleet) -> bool {
-        self.moves.iter().zip(&self.bundles).all(|(moves, then)| {
+        self.moves.iter().zip(&self.bundles).all(|(moves, old)| {
             fleet.bundles.get(&moves.bundle).is_some_and(|now| {
-                let same_moves = now.goal.ptr_eq(&then.goal) && now.assigned.ptr_eq(&then.assigned);
-                let same_guard = now.held.ptr_eq(&then.held)
-                    && now.approved.ptr_eq(&then.approved)
-                    && now.deleted.ptr_eq(&then.deleted)
-                    && now.emptied.ptr_eq(&then.emptied)
-                    && now.guard == then.guard;
-                let same_rollout = now.rollout.as_ref().map(Arc::as_ptr) == then.rollout.as_ref().map(Arc::as_ptr);
-                same_moves && same_guard && same_rollout && now.declared == then.declared
+                let same_moves = now.goal.ptr_eq(&old.goal) && now.assigned.ptr_eq(&old.assigned);
+                let same_guard = now.held.ptr_eq(&old.held)
+                    && now.approved.ptr_eq(&old.approved)
+                    && now.deleted.ptr_eq(&old.deleted)
+                    && now.emptied.ptr_eq(&old.emptied)
+                    && now.guard == old.guard;
+                let same_rollout = now.rollout.as_ref().map(Arc::as_ptr) == old.rollout.as_ref().map(Arc::as_ptr);
+                same_moves && same_guard && same_rollout && now.declared == old.declared
             })
         })
     }
@@ -104,11 +104,11 @@ impl Waiting {
 
     /// Queues an operator request; returns `false` if the queue is full.
     #[must_use]
-    pub fn operate(&mut self, operator_request: Act) -> bool {
+    pub fn operate(&mut self, request: Act) -> bool {
         if self.commands.len() >= limits::OPERATOR_QUEUE_MAX + limits::BUNDLES_PER_SOURCE_MAX {
             return false;
         }
-        self.commands.push_back(Command::Operator(operator_request));
+        self.commands.push_back(Command::Operator(request));
         true
     }
 
@@ -211,7 +211,7 @@ impl Waiting {
                 self.dirty.extend(publish.bundles.iter().map(|head| head.bundle.clone()));
                 self.dirty.extend(publish.gone.iter().cloned());
             }
-            Some(Command::Operator(operator_request)) => match &operator_request.deed {
+            Some(Command::Operator(request)) => match &request.deed {
                 Deed::ApproveDeletions { bundle, .. } | Deed::Rollout { bundle, .. } => {
                     self.dirty.insert(bundle.clone());
                 }
@@ -283,9 +283,9 @@ impl Waiting {
     ) -> Vec<Command> {
         self.plan(fleet, facts, hub);
         let (mut out, mut bytes, mut moved) = (Vec::new(), 256, 0);
-        let mut calculator = Losses::new(fleet, facts);
+        let mut cache = Losses::new(fleet, facts);
         while let Some(Planned { moves, .. }) = self.planned.front() {
-            let found = guard::lint(hub, &mut calculator, moves);
+            let found = guard::lint(hub, &mut cache, moves);
             if !found.is_empty() {
                 invalid_moves.extend(found);
                 self.planned.pop_front();
@@ -447,14 +447,15 @@ fn observe(fleet: &Fleet, cluster: &str, session: SessionId, report: &Report) ->
         return None;
     }
     let flags = u8::from(report.drifted) | u8::from(report.suspended) << 1 | u8::from(report.installed) << 2;
-    let seen = Seen(report.sync, report.health, flags);
-    let observation = |seen| Some(Observation { cluster: number, bundle: 0, generation: report.generation, seen });
+    let status = Seen(report.sync, report.health, flags);
+    let observation =
+        |status| Some(Observation { cluster: number, bundle: 0, generation: report.generation, seen: status });
     if let Some(pair) = fleet.assigned(bundle, number) {
         if !report.is_about(pair.variant, pair.variables) {
             return None;
         }
-        let is_changed = bundle.unseen.contains_key(&number) || bundle.seen(number) != seen;
-        return if is_changed { observation(Some(seen)) } else { None };
+        let is_changed = bundle.unseen.contains_key(&number) || bundle.seen(number) != status;
+        return if is_changed { observation(Some(status)) } else { None };
     }
     if !bundle.removing.contains(number) {
         return None;
@@ -462,5 +463,5 @@ fn observe(fleet: &Fleet, cluster: &str, session: SessionId, report: &Report) ->
     if report.variant.is_none() && report.objects == 0 {
         return observation(None);
     }
-    (bundle.seen(number) != seen).then(|| observation(Some(seen))).flatten()
+    (bundle.seen(number) != status).then(|| observation(Some(status))).flatten()
 }

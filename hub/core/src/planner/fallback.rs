@@ -31,26 +31,26 @@ pub(super) fn meanwhile(
     fleet: &Fleet,
     (facts, hub): (&impl Facts, &Guard),
     inputs: &Around,
-    bundle_plan: &Draft<'_>,
+    plan: &Draft<'_>,
     start: &RoaringBitmap,
 ) -> Meanwhile {
-    let bundle = bundle_plan.bundle;
+    let bundle = plan.bundle;
     let is_unfinished = |one: &&Rollout| one.is_under_way() && !one.is_back || matches!(one.state, State::Aborted(_));
     let Some(rollout) = bundle.rollout.as_deref().filter(is_unfinished) else { return Meanwhile::default() };
     if bundle.proved.is_empty() {
         return Meanwhile::default();
     }
-    let mut waiting = &bundle_plan.open - &bundle_plan.held;
-    waiting -= &bundle_plan.late;
+    let mut waiting = &plan.open - &plan.held;
+    waiting -= &plan.late;
     waiting -= start;
     waiting -= &inputs.heard.away;
     let mut assignments: BTreeMap<Pair, RoaringBitmap> = BTreeMap::new();
     let mut permits = Vec::new();
-    let new = newcomers(fleet, bundle_plan, &waiting).into_iter();
+    let new = newcomers(fleet, plan, &waiting).into_iter();
     for (cluster, pair) in new.filter(|(cluster, pair)| can_run(fleet, facts, *cluster, pair)) {
         assignments.entry(pair).or_default().insert(cluster);
     }
-    for (cluster, pair, permit) in returned(fleet, (facts, hub), inputs, bundle_plan, rollout, waiting) {
+    for (cluster, pair, permit) in returned(fleet, (facts, hub), inputs, plan, rollout, waiting) {
         assignments.entry(pair).or_default().insert(cluster);
         permits.extend((permit != Permit::default()).then_some((cluster, permit, 0)));
     }
@@ -63,9 +63,9 @@ fn can_run(fleet: &Fleet, facts: &impl Facts, cluster: u32, pair: &Pair) -> bool
 
 /// Fallbacks for clusters that do not have the bundle yet. Each gets the proven variant of the clusters that share its
 /// goal variant.
-fn newcomers(fleet: &Fleet, bundle_plan: &Draft<'_>, waiting: &RoaringBitmap) -> Vec<(u32, Pair)> {
-    let bundle = bundle_plan.bundle;
-    let new = waiting - &bundle_plan.members.given - &bundle.removing.0;
+fn newcomers(fleet: &Fleet, plan: &Draft<'_>, waiting: &RoaringBitmap) -> Vec<(u32, Pair)> {
+    let bundle = plan.bundle;
+    let new = waiting - &plan.members.given - &bundle.removing.0;
     if new.is_empty() {
         return Vec::new();
     }
@@ -86,38 +86,38 @@ fn returned(
     fleet: &Fleet,
     (facts, hub): (&impl Facts, &Guard),
     inputs: &Around,
-    bundle_plan: &Draft<'_>,
+    plan: &Draft<'_>,
     rollout: &Rollout,
     waiting: RoaringBitmap,
 ) -> Vec<(u32, Pair, Permit)> {
-    let bundle = bundle_plan.bundle;
+    let bundle = plan.bundle;
     let reconnected = waiting & (&bundle.missed.0 - &rollout.skipped.0);
     if reconnected.is_empty() {
         return Vec::new();
     }
-    let groups = bundle_plan.members.places();
+    let groups = plan.members.places();
     let reconnected = reconnected - inputs.shut(&rollout.policy, groups);
     let mut eligible = Vec::new();
-    for (wave_group, members) in groups {
+    for (group, members) in groups {
         // These clusters are about to get the goal.
-        let is_current = rollout.at.as_ref() == Some(wave_group) && rollout.state == State::Running;
-        if is_current && !rollout.waits_for_word(wave_group) {
+        let is_current = rollout.at.as_ref() == Some(group) && rollout.state == State::Running;
+        if is_current && !rollout.waits_for_word(group) {
             continue;
         }
         // A connected cluster that has not reported on its assignment occupies a slot.
         let is_busy = |cluster: &u32| bundle.unseen.contains_key(cluster) && !inputs.heard.away.contains(*cluster);
         let busy = members.iter().filter(is_busy).count() as u64;
-        let free = rollout::slots(&rollout.policy, wave_group, members.len()).saturating_sub(busy);
+        let free = rollout::slots(&rollout.policy, group, members.len()).saturating_sub(busy);
         eligible.extend((members & &reconnected).iter().take(usize::try_from(free).unwrap_or(usize::MAX)));
     }
     eligible.truncate(limits::JOINS_PER_ENTRY_MAX);
     let with_proven = guard::as_proved(bundle, eligible.iter().copied());
-    let all_removals = guard::Losses::new(fleet, facts).of(bundle_plan.name, &with_proven, eligible);
+    let all_removals = guard::Losses::new(fleet, facts).of(plan.name, &with_proven, eligible);
     let harmless = all_removals.into_iter().filter(|(_, removals)| guard::is_harmless(removals, [hub, &bundle.guard]));
     let moves = harmless.filter_map(|(cluster, removals)| {
         let pair =
             fleet.pair_of(bundle.proved.get(&cluster).copied()).filter(|pair| can_run(fleet, facts, cluster, pair))?;
-        let is_free = !takes_from_others(fleet, facts, bundle_plan.name, cluster, &pair);
+        let is_free = !takes_from_others(fleet, facts, plan.name, cluster, &pair);
         is_free.then(|| (cluster, pair, removals.permit(hub)))
     });
     moves.collect()

@@ -4,9 +4,9 @@
 //! the check. If a body is missing, nothing moves. The check runs before every proposal, and in tests and the
 //! simulation.
 
-mod calculator;
 mod possible_transfer;
 mod queued_transfers;
+mod removal_cache;
 mod removals;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,9 +15,9 @@ use std::sync::Arc;
 use proto_model::variant::Dependency;
 use proto_model::{Digest, Permit, Report, limits};
 
-pub use calculator::Losses;
 pub(crate) use possible_transfer::{Doubt, doubt, doubted};
 pub(crate) use queued_transfers::{Queued, differences};
+pub use removal_cache::Losses;
 pub use removals::Loss;
 
 use crate::source::catalog::Guard;
@@ -191,24 +191,24 @@ pub enum Complaint {
 
 /// Validates moves that go into one entry, before they are proposed.
 #[must_use]
-pub fn lint(hub: &Guard, calculator: &mut Losses<'_, impl Facts>, together: &[BundleMoves]) -> Vec<Complaint> {
-    together.iter().flat_map(|moves| lint_one(hub, calculator, moves, together)).collect()
+pub fn lint(hub: &Guard, cache: &mut Losses<'_, impl Facts>, together: &[BundleMoves]) -> Vec<Complaint> {
+    together.iter().flat_map(|moves| lint_one(hub, cache, moves, together)).collect()
 }
 
 fn lint_one(
     hub: &Guard,
-    calculator: &mut Losses<'_, impl Facts>,
+    cache: &mut Losses<'_, impl Facts>,
     moves: &BundleMoves,
     together: &[BundleMoves],
 ) -> Vec<Complaint> {
-    let fleet = calculator.fleet();
+    let fleet = cache.fleet();
     let name = || moves.bundle.clone();
     let Some(bundle) = fleet.bundles.get(&moves.bundle) else {
         return vec![Complaint::NoBundle(name())];
     };
     let mut errors = Vec::new();
     let known = moves.clusters.0.iter().filter(|cluster| fleet.by_number(*cluster).is_some());
-    let all_removals = calculator.of(&moves.bundle, bundle, known);
+    let all_removals = cache.of(&moves.bundle, bundle, known);
     let permits: BTreeMap<u32, &Permit> = moves.permits.iter().map(|(one, permit, _)| (*one, permit)).collect();
     let nothing = Permit::default();
     for cluster in &moves.clusters.0 {
@@ -240,26 +240,26 @@ fn lint_one(
         if permit.orphan != removals.orphans || permit.confirmed != (removals.confirms > 0) {
             errors.push(Complaint::Terms { bundle: name(), cluster });
         }
-        let comes = |to: &String| together.iter().any(|one| one.bundle == *to && one.clusters.contains(cluster));
-        let early = removals.waits.iter().find(|to| !comes(to));
+        let moves_too = |to: &String| together.iter().any(|one| one.bundle == *to && one.clusters.contains(cluster));
+        let early = removals.waits.iter().find(|to| !moves_too(to));
         errors.extend(early.map(|to| Complaint::Early { bundle: name(), cluster, to: to.clone() }));
     }
     let mut held = guarded(bundle, hub, &all_removals, fleet.at_unix_millis);
-    held.extend(doubted(fleet, calculator.facts(), (&moves.bundle, bundle), &all_removals));
-    let held = held.into_iter().chain(harmful(hub, calculator, moves, bundle));
+    held.extend(doubted(fleet, cache.facts(), (&moves.bundle, bundle), &all_removals));
+    let held = held.into_iter().chain(harmful(hub, cache, moves, bundle));
     errors.extend(held.map(|cluster| Complaint::Guarded { bundle: name(), cluster }));
     errors
 }
 
 /// Clusters whose fallback move would delete guarded objects or has the wrong permit.
-fn harmful(hub: &Guard, calculator: &mut Losses<'_, impl Facts>, moves: &BundleMoves, bundle: &Bundle) -> Vec<u32> {
+fn harmful(hub: &Guard, cache: &mut Losses<'_, impl Facts>, moves: &BundleMoves, bundle: &Bundle) -> Vec<u32> {
     let joins = moves.joins.iter().flat_map(|(_, clusters)| &clusters.0);
     let returning: Vec<u32> = joins.filter(|cluster| bundle.assigned.contains_key(cluster)).collect();
     if returning.is_empty() {
         return Vec::new();
     }
     let all_removals =
-        calculator.of(&moves.bundle, &as_proved(bundle, returning.iter().copied()), returning.iter().copied());
+        cache.of(&moves.bundle, &as_proved(bundle, returning.iter().copied()), returning.iter().copied());
     let is_fine = |cluster: &u32| {
         let permit = moves.permits.iter().find(|(one, ..)| one == cluster).map_or(0, |(_, permit, _)| permit.deletions);
         let removals = all_removals.get(cluster).filter(|removals| is_harmless(removals, [hub, &bundle.guard]));

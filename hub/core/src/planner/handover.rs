@@ -11,19 +11,15 @@ type Giver = (usize, u32);
 
 /// Delays each move whose new owners are neither in place nor moving with it.
 pub(super) fn wait(plans: &mut [Draft<'_>]) {
-    let by_name: BTreeMap<&str, usize> =
-        plans.iter().enumerate().map(|(at, bundle_plan)| (bundle_plan.name, at)).collect();
+    let by_name: BTreeMap<&str, usize> = plans.iter().enumerate().map(|(at, plan)| (plan.name, at)).collect();
     let mut open = givers(plans);
     // Repeat, because a delayed move may be one that another move depends on.
     loop {
         let moves_too = |to: &String, cluster: u32| {
-            by_name
-                .get(to.as_str())
-                .and_then(|at| plans.get(*at))
-                .is_some_and(|bundle_plan| bundle_plan.is_free(cluster))
+            by_name.get(to.as_str()).and_then(|at| plans.get(*at)).is_some_and(|plan| plan.is_free(cluster))
         };
         let (ready, delayed): (Vec<Giver>, Vec<Giver>) = open.into_iter().partition(|(at, cluster)| {
-            let removals = plans.get(*at).and_then(|bundle_plan| bundle_plan.losses.get(cluster));
+            let removals = plans.get(*at).and_then(|plan| plan.losses.get(cluster));
             removals.is_none_or(|removals| removals.waits.iter().all(|to| moves_too(to, *cluster)))
         });
         if delayed.is_empty() {
@@ -40,11 +36,10 @@ pub(super) fn wait(plans: &mut [Draft<'_>]) {
 /// never past a missing approval. A bundle without waves waits for the other's wave, and one without windows waits for
 /// the other's window. Both wait if either rollout is stopped.
 pub(super) fn go_along(plans: &mut [Draft<'_>]) {
-    let by_name: BTreeMap<&str, usize> =
-        plans.iter().enumerate().map(|(at, bundle_plan)| (bundle_plan.name, at)).collect();
+    let by_name: BTreeMap<&str, usize> = plans.iter().enumerate().map(|(at, plan)| (plan.name, at)).collect();
     let mut links: BTreeMap<u32, Vec<(usize, usize)>> = BTreeMap::new();
-    for (at, bundle_plan) in plans.iter().enumerate() {
-        for (cluster, removals) in bundle_plan.losses.iter().filter(|(_, removals)| !removals.waits.is_empty()) {
+    for (at, plan) in plans.iter().enumerate() {
+        for (cluster, removals) in plan.losses.iter().filter(|(_, removals)| !removals.waits.is_empty()) {
             let new_owners = removals.waits.iter().filter_map(|to| by_name.get(to.as_str()));
             links.entry(*cluster).or_default().extend(new_owners.map(|new_owner| (at, *new_owner)));
         }
@@ -57,15 +52,15 @@ pub(super) fn go_along(plans: &mut [Draft<'_>]) {
 fn go_along_in(plans: &mut [Draft<'_>], cluster: u32, links: &[(usize, usize)]) {
     loop {
         // A bundle that waits for a third one pulls nothing along.
-        let starts = |at: usize| plans.get(at).is_some_and(|bundle_plan| bundle_plan.is_free(cluster));
+        let starts = |at: usize| plans.get(at).is_some_and(|plan| plan.is_free(cluster));
         let mut both_ways = links.iter().flat_map(|(one, two)| [(*one, *two), (*two, *one)]);
         let Some((one, two)) = both_ways.find(|(one, two)| starts(*one) && !starts(*two)) else { return };
         // Include indirect links: two bundles that never move at the same time may be linked only through a third.
         let pulls = tied(links, one).into_iter().filter(|at| starts(*at)).filter_map(|at| plans.get(at));
-        let pull = pulls.map(|bundle_plan| bundle_plan.pull(cluster)).reduce(Pull::and);
-        let follows = plans.get_mut(two).zip(pull).is_some_and(|(bundle_plan, pull)| bundle_plan.follow(cluster, pull));
-        if !follows && let Some(bundle_plan) = plans.get_mut(one) {
-            bundle_plan.stay(cluster);
+        let pull = pulls.map(|plan| plan.pull(cluster)).reduce(Pull::and);
+        let follows = plans.get_mut(two).zip(pull).is_some_and(|(plan, pull)| plan.follow(cluster, pull));
+        if !follows && let Some(plan) = plans.get_mut(one) {
+            plan.stay(cluster);
         }
     }
 }
@@ -95,15 +90,11 @@ pub(super) fn groups(plans: &mut [Draft<'_>]) -> Vec<Vec<usize>> {
 }
 
 fn linked(plans: &[Draft<'_>]) -> Vec<Vec<usize>> {
-    let by_name: BTreeMap<&str, usize> =
-        plans.iter().enumerate().map(|(at, bundle_plan)| (bundle_plan.name, at)).collect();
+    let by_name: BTreeMap<&str, usize> = plans.iter().enumerate().map(|(at, plan)| (plan.name, at)).collect();
     let mut group_of: Vec<usize> = (0..plans.len()).collect();
     for (at, cluster) in givers(plans) {
-        let waits = plans
-            .get(at)
-            .and_then(|bundle_plan| bundle_plan.losses.get(&cluster))
-            .into_iter()
-            .flat_map(|removals| &removals.waits);
+        let waits =
+            plans.get(at).and_then(|plan| plan.losses.get(&cluster)).into_iter().flat_map(|removals| &removals.waits);
         for other in waits.filter_map(|to| by_name.get(to.as_str())) {
             let (Some(one), Some(two)) = (group_of.get(at).copied(), group_of.get(*other).copied()) else { continue };
             if one != two {
@@ -121,8 +112,8 @@ fn linked(plans: &[Draft<'_>]) -> Vec<Vec<usize>> {
 /// The moves that could go now and give objects to a bundle that is not assigned them yet.
 fn givers(plans: &[Draft<'_>]) -> Vec<Giver> {
     let all = plans.iter().enumerate();
-    let transfers = all.flat_map(|(at, bundle_plan)| {
-        let giving = bundle_plan.losers().filter(|(_, removals)| !removals.waits.is_empty());
+    let transfers = all.flat_map(|(at, plan)| {
+        let giving = plan.losers().filter(|(_, removals)| !removals.waits.is_empty());
         giving.map(move |(cluster, _)| (at, cluster))
     });
     transfers.collect()
@@ -130,8 +121,8 @@ fn givers(plans: &[Draft<'_>]) -> Vec<Giver> {
 
 fn late_are(plans: &mut [Draft<'_>], delayed: &[Giver]) {
     for (at, cluster) in delayed {
-        if let Some(bundle_plan) = plans.get_mut(*at) {
-            bundle_plan.late.insert(*cluster);
+        if let Some(plan) = plans.get_mut(*at) {
+            plan.late.insert(*cluster);
         }
     }
 }

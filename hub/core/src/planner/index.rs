@@ -83,16 +83,11 @@ impl Survey {
     }
 
     /// Updates and returns the index of one bundle.
-    pub(super) fn members<F: Facts>(
-        &mut self,
-        name: &str,
-        bundle: &Bundle,
-        calculator: &mut Losses<'_, F>,
-    ) -> Arc<Members> {
-        let fleet = calculator.fleet();
+    pub(super) fn members<F: Facts>(&mut self, name: &str, bundle: &Bundle, cache: &mut Losses<'_, F>) -> Arc<Members> {
+        let fleet = cache.fleet();
         let known = self.bundles.entry(name.to_owned()).or_default();
         let members = Arc::make_mut(known);
-        members.follow(bundle, calculator);
+        members.follow(bundle, cache);
         if let Some(rollout) = &bundle.rollout {
             members.place(fleet, &rollout.policy, self.standing.labels, &rollout.aside.0);
         }
@@ -101,12 +96,12 @@ impl Survey {
 
     /// Clusters in which a bundle waits for a dependency. A dependency that Git does not target at the cluster does not
     /// count: a newer, still queued commit may have removed it, and the wait would never end.
-    pub(super) fn blocked<F: Facts>(&mut self, members: &Members, calculator: &mut Losses<'_, F>) -> RoaringBitmap {
-        let fleet = calculator.fleet();
+    pub(super) fn blocked<F: Facts>(&mut self, members: &Members, cache: &mut Losses<'_, F>) -> RoaringBitmap {
+        let fleet = cache.fleet();
         let mut blocked = RoaringBitmap::new();
         for (Dependency { bundle, until }, clusters) in &members.depends {
             let Some(other) = fleet.bundles.get(bundle) else { continue };
-            let other_index = self.members(bundle, other, calculator);
+            let other_index = self.members(bundle, other, cache);
             let met = match until {
                 Until::Installed => other.installed.0.clone(),
                 Until::Healthy => &other.installed.0 & &*other.with_health(Health::Healthy),
@@ -129,7 +124,7 @@ impl Survey {
 }
 
 impl Members {
-    fn follow<F: Facts>(&mut self, bundle: &Bundle, calculator: &mut Losses<'_, F>) {
+    fn follow<F: Facts>(&mut self, bundle: &Bundle, cache: &mut Losses<'_, F>) {
         let mut changed = std::mem::take(&mut self.blind) | std::mem::take(&mut self.unread);
         changed.extend(differences(&self.goal, &bundle.goal));
         changed.extend(differences(&self.assigned, &bundle.assigned));
@@ -140,12 +135,12 @@ impl Members {
         self.required_rules.values_mut().for_each(|clusters| *clusters -= &changed);
         let mut known: BTreeMap<Digest, Option<(Vec<Dependency>, u32)>> = BTreeMap::new();
         for cluster in changed {
-            self.look_at(cluster, bundle, calculator);
-            let goal = calculator.fleet().goal(bundle, cluster).map(|pair| pair.variant);
+            self.look_at(cluster, bundle, cache);
+            let goal = cache.fleet().goal(bundle, cluster).map(|pair| pair.variant);
             let Some(goal) = goal else { continue };
             match known
                 .entry(goal)
-                .or_insert_with(|| calculator.facts().depends_on(&goal).zip(calculator.facts().required_rules(&goal)))
+                .or_insert_with(|| cache.facts().depends_on(&goal).zip(cache.facts().required_rules(&goal)))
             {
                 Some((all, rules)) => {
                     all.iter().for_each(|one| self.depend(one, cluster));
@@ -157,11 +152,11 @@ impl Members {
         self.depends.retain(|(_, clusters)| !clusters.is_empty());
     }
 
-    fn look_at<F: Facts>(&mut self, cluster: u32, bundle: &Bundle, calculator: &mut Losses<'_, F>) {
+    fn look_at<F: Facts>(&mut self, cluster: u32, bundle: &Bundle, cache: &mut Losses<'_, F>) {
         put(&mut self.wanted, cluster, bundle.goal.contains_key(&cluster));
         put(&mut self.given, cluster, bundle.assigned.contains_key(&cluster));
         let is_off = !bundle.has_goal(cluster);
-        let removes = if is_off { calculator.takes_away(bundle, cluster) } else { Some(false) };
+        let removes = if is_off { cache.takes_away(bundle, cluster) } else { Some(false) };
         put(&mut self.off, cluster, is_off);
         put(&mut self.losing, cluster, removes == Some(true));
         put(&mut self.blind, cluster, removes.is_none());
@@ -179,9 +174,9 @@ impl Members {
         // Deferred clusters affect the grouping only in waves with `take`.
         let has_take = policy.waves.iter().any(|wave| wave.take.is_some());
         let deferred = if has_take { deferred.clone() } else { RoaringBitmap::new() };
-        let placed = &self.placed;
-        let is_same = placed.labels == labels && placed.clusters == clusters && placed.aside == deferred;
-        if is_same && placed.policy.as_ref() == Some(policy) {
+        let cached = &self.placed;
+        let is_same = cached.labels == labels && cached.clusters == clusters && cached.aside == deferred;
+        if is_same && cached.policy.as_ref() == Some(policy) {
             return;
         }
         let groups = Arc::new(place(fleet, &clusters, policy, &deferred));

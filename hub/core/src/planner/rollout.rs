@@ -84,7 +84,7 @@ pub fn look(rollout: &Rollout, inputs: &Sight<'_>) -> Look {
         now.take(&step, inputs.now_millis);
         steps.push(step);
     }
-    let evaluator = Turn { rollout: &now, sight: inputs };
+    let evaluator = Turn { rollout: &now, inputs };
     let (start, bounds, again_at_millis) = (evaluator.start(), evaluator.bounds(), evaluator.again_at());
     steps.extend(some(&(&start & inputs.blocked) - &now.waiting.0, Step::Waits));
     Look { steps, start, bounds, again_at_millis }
@@ -92,13 +92,13 @@ pub fn look(rollout: &Rollout, inputs: &Sight<'_>) -> Look {
 
 /// Each step makes progress, so repeated calls end with `None`.
 fn next(rollout: &Rollout, inputs: &Sight<'_>) -> Option<Step> {
-    let evaluator = Turn { rollout, sight: inputs };
+    let evaluator = Turn { rollout, inputs };
     evaluator.notice().or_else(|| evaluator.judge()).or_else(|| evaluator.advance())
 }
 
 struct Turn<'a> {
     rollout: &'a Rollout,
-    sight: &'a Sight<'a>,
+    inputs: &'a Sight<'a>,
 }
 
 fn some(clusters: RoaringBitmap, step: fn(Bits) -> Step) -> Option<Step> {
@@ -112,7 +112,7 @@ impl<'a> Turn<'a> {
 
     /// Detects changes in the health of updated clusters and in the availability of deferred ones.
     fn notice(&self) -> Option<Step> {
-        let (rollout, inputs) = (self.rollout, self.sight);
+        let (rollout, inputs) = (self.rollout, self.inputs);
         if inputs.is_impaired {
             return None;
         }
@@ -138,12 +138,12 @@ impl<'a> Turn<'a> {
         let soak = rollout.at.as_ref().map_or(0, |at| self.soak_millis(at));
         // Twice the grace period, because a new leader waits for another one before it reports a cluster as offline.
         let detection_delay = 2 * limits::SILENCE_GRACE_SECS * 1_000;
-        rollout.well.get(&cluster).is_some_and(|since| since + soak + detection_delay <= self.sight.now_millis)
+        rollout.well.get(&cluster).is_some_and(|since| since + soak + detection_delay <= self.inputs.now_millis)
     }
 
     /// Detects failed clusters, and then an exceeded failure budget.
     fn judge(&self) -> Option<Step> {
-        let (rollout, inputs) = (self.rollout, self.sight);
+        let (rollout, inputs) = (self.rollout, self.inputs);
         if inputs.is_impaired {
             return None;
         }
@@ -168,8 +168,8 @@ impl<'a> Turn<'a> {
 
     /// Offline clusters of the current group that have not been updated.
     fn turned_up_silent(&self) -> RoaringBitmap {
-        let members = self.rollout.at.as_ref().and_then(|at| self.sight.places.get(at));
-        members.map(|members| &(members & self.sight.off) & self.sight.silent).unwrap_or_default()
+        let members = self.rollout.at.as_ref().and_then(|at| self.inputs.places.get(at));
+        members.map(|members| &(members & self.inputs.off) & self.inputs.silent).unwrap_or_default()
     }
 
     /// The first group that has exceeded its failure budget.
@@ -183,12 +183,12 @@ impl<'a> Turn<'a> {
         let is_over_budget = |(_, members): &(&Place, &RoaringBitmap)| {
             members.intersection_len(&failed) > rollout.policy.failure_budget.of(members.len())
         };
-        self.sight.places.iter().find(is_over_budget).map(|(wave_group, _)| wave_group.clone())
+        self.inputs.places.iter().find(is_over_budget).map(|(group, _)| group.clone())
     }
 
     /// Updates the current group's membership, and enters the next group once the current one is done.
     fn advance(&self) -> Option<Step> {
-        let (rollout, inputs) = (self.rollout, self.sight);
+        let (rollout, inputs) = (self.rollout, self.inputs);
         if rollout.state != State::Running || inputs.is_impaired {
             return None;
         }
@@ -247,13 +247,13 @@ impl<'a> Turn<'a> {
 
     /// Whether a group waits for approval. Offline and unenrolled members count too, because they later catch up
     /// without an approval.
-    fn is_asked(&self, wave_group: &Place, members: &RoaringBitmap) -> bool {
-        self.rollout.waits_for_word(wave_group) && !(members & self.sight.off).is_subset(&self.rollout.skipped.0)
+    fn is_asked(&self, group: &Place, members: &RoaringBitmap) -> bool {
+        self.rollout.waits_for_word(group) && !(members & self.inputs.off).is_subset(&self.rollout.skipped.0)
     }
 
     /// Members that still have to be assigned the goal.
     fn open(&self, members: &RoaringBitmap) -> RoaringBitmap {
-        let (rollout, inputs) = (self.rollout, self.sight);
+        let (rollout, inputs) = (self.rollout, self.inputs);
         let mut pending = members & inputs.off;
         pending -= inputs.left_alone;
         pending -= &rollout.aside.0;
@@ -270,33 +270,33 @@ impl<'a> Turn<'a> {
         has_moved.then_some(self.rollout.well_since + self.soak_millis(at))
     }
 
-    fn soak_millis(&self, wave_group: &Place) -> u64 {
-        if self.rollout.is_hasty() { 0 } else { self.wave(wave_group).soak.secs * 1_000 }
+    fn soak_millis(&self, group: &Place) -> u64 {
+        if self.rollout.is_hasty() { 0 } else { self.wave(group).soak.secs * 1_000 }
     }
 
-    fn wave(&self, wave_group: &Place) -> Cow<'a, Wave> {
-        wave(&self.rollout.policy, wave_group)
+    fn wave(&self, group: &Place) -> Cow<'a, Wave> {
+        wave(&self.rollout.policy, group)
     }
 
     fn under_way(&self, members: &RoaringBitmap) -> u64 {
         ((&(&self.late() & members) - &self.rollout.failed.0) - &self.rollout.skipped.0).len()
     }
 
-    fn slots(&self, wave_group: &Place, members: &RoaringBitmap) -> u64 {
-        slots(&self.rollout.policy, wave_group, members.len())
+    fn slots(&self, group: &Place, members: &RoaringBitmap) -> u64 {
+        slots(&self.rollout.policy, group, members.len())
     }
 
     /// Clusters that may be assigned the goal now: members of the current group, and clusters that missed an earlier
     /// one.
     fn start(&self) -> RoaringBitmap {
-        let (rollout, inputs) = (self.rollout, self.sight);
+        let (rollout, inputs) = (self.rollout, self.inputs);
         let mut start = RoaringBitmap::new();
         if !matches!(rollout.state, State::Running | State::Done) || inputs.is_impaired {
             return start;
         }
-        for (wave_group, members) in inputs.places {
-            let is_current = rollout.at.as_ref() == Some(wave_group);
-            if !is_current && !rollout.has_passed(wave_group) || is_current && rollout.waits_for_word(wave_group) {
+        for (group, members) in inputs.places {
+            let is_current = rollout.at.as_ref() == Some(group);
+            if !is_current && !rollout.has_passed(group) || is_current && rollout.waits_for_word(group) {
                 continue;
             }
             let mut eligible = members & inputs.off;
@@ -311,22 +311,22 @@ impl<'a> Turn<'a> {
             // flight.
             let unhealthy = if is_current { rollout.under_way() } else { self.under_way(members) };
             let taken = unhealthy + if is_current { start.len() } else { 0 };
-            let free = self.slots(wave_group, members).saturating_sub(taken);
+            let free = self.slots(group, members).saturating_sub(taken);
             start.extend(eligible.iter().take(usize::try_from(free).unwrap_or(usize::MAX)));
         }
         start
     }
 
     fn bounds(&self) -> Bounds {
-        let (rollout, inputs) = (self.rollout, self.sight);
+        let (rollout, inputs) = (self.rollout, self.inputs);
         let window_closed = if rollout.is_hasty() { RoaringBitmap::new() } else { inputs.shut.clone() };
         let mut bounds = Bounds { shut: window_closed, is_impaired: inputs.is_impaired, ..Bounds::default() };
-        for wave_group in inputs.places.keys().filter(|wave_group| !rollout.has_passed(wave_group)) {
-            if rollout.is_asked() || rollout.waits_for_word(wave_group) {
-                bounds.asked.push(wave_group.clone());
+        for group in inputs.places.keys().filter(|group| !rollout.has_passed(group)) {
+            if rollout.is_asked() || rollout.waits_for_word(group) {
+                bounds.asked.push(group.clone());
             }
-            if rollout.at.as_ref() != Some(wave_group) {
-                bounds.later.push(wave_group.clone());
+            if rollout.at.as_ref() != Some(group) {
+                bounds.later.push(group.clone());
             }
         }
         bounds
@@ -334,7 +334,7 @@ impl<'a> Turn<'a> {
 
     /// The next deadline or end of a soak.
     fn again_at(&self) -> Option<u64> {
-        let (rollout, inputs) = (self.rollout, self.sight);
+        let (rollout, inputs) = (self.rollout, self.inputs);
         let deadline = rollout.policy.deadline.secs * 1_000;
         let counts = |cluster: &u32| !rollout.waiting.contains(*cluster) && !rollout.failed.contains(*cluster);
         let unhealthy = rollout.late.iter().filter(|(cluster, _)| counts(cluster)).map(|(_, since)| since + deadline);
@@ -343,18 +343,18 @@ impl<'a> Turn<'a> {
     }
 }
 
-fn enter((wave_group, members): (&Place, &RoaringBitmap)) -> Step {
-    Step::Enter(wave_group.clone(), Bits(members.clone()))
+fn enter((group, members): (&Place, &RoaringBitmap)) -> Step {
+    Step::Enter(group.clone(), Bits(members.clone()))
 }
 
-fn wave<'a>(policy: &'a RolloutPolicySpec, wave_group: &Place) -> Cow<'a, Wave> {
-    policy.waves.get(wave_group.wave as usize).map_or_else(|| Cow::Owned(behind()), Cow::Borrowed)
+fn wave<'a>(policy: &'a RolloutPolicySpec, group: &Place) -> Cow<'a, Wave> {
+    policy.waves.get(group.wave as usize).map_or_else(|| Cow::Owned(behind()), Cow::Borrowed)
 }
 
 /// The concurrency limit for a group with this many members.
 #[must_use]
-pub fn slots(policy: &RolloutPolicySpec, wave_group: &Place, members: u64) -> u64 {
-    at_least_one(wave(policy, wave_group).max_concurrent, members)
+pub fn slots(policy: &RolloutPolicySpec, group: &Place, members: u64) -> u64 {
+    at_least_one(wave(policy, group).max_concurrent, members)
 }
 
 /// The implicit last wave, for clusters that match no other.
@@ -379,21 +379,21 @@ pub enum Stand {
 
 /// The progress and the concurrency limit of a group.
 #[must_use]
-pub fn stand(rollout: &Rollout, inputs: &Sight<'_>, wave_group: &Place) -> (Stand, u64) {
-    let evaluator = Turn { rollout, sight: inputs };
+pub fn stand(rollout: &Rollout, inputs: &Sight<'_>, group: &Place) -> (Stand, u64) {
+    let evaluator = Turn { rollout, inputs };
     let empty = RoaringBitmap::new();
-    let members = inputs.places.get(wave_group).unwrap_or(&empty);
-    let slots = evaluator.slots(wave_group, members);
-    if rollout.has_passed(wave_group) {
+    let members = inputs.places.get(group).unwrap_or(&empty);
+    let slots = evaluator.slots(group, members);
+    if rollout.has_passed(group) {
         return (Stand::Done, slots);
     }
-    if rollout.at.as_ref() != Some(wave_group) {
+    if rollout.at.as_ref() != Some(group) {
         return (Stand::Later, slots);
     }
     if rollout.state != State::Running {
         return (Stand::Stopped, slots);
     }
-    if evaluator.is_asked(wave_group, members) {
+    if evaluator.is_asked(group, members) {
         return (Stand::Approval, slots);
     }
     let are_healthy = evaluator.open(members).is_empty() && evaluator.under_way(members) == 0;
@@ -403,13 +403,13 @@ pub fn stand(rollout: &Rollout, inputs: &Sight<'_>, wave_group: &Place) -> (Stan
 
 /// Offline or suspended clusters that keep a group from completing.
 #[must_use]
-pub fn awaited(rollout: &Rollout, inputs: &Sight<'_>, wave_group: &Place) -> RoaringBitmap {
-    let evaluator = Turn { rollout, sight: inputs };
-    let is_current_group = rollout.state == State::Running && rollout.at.as_ref() == Some(wave_group);
-    let Some(members) = inputs.places.get(wave_group).filter(|_| is_current_group) else { return RoaringBitmap::new() };
+pub fn awaited(rollout: &Rollout, inputs: &Sight<'_>, group: &Place) -> RoaringBitmap {
+    let evaluator = Turn { rollout, inputs };
+    let is_current_group = rollout.state == State::Running && rollout.at.as_ref() == Some(group);
+    let Some(members) = inputs.places.get(group).filter(|_| is_current_group) else { return RoaringBitmap::new() };
     let pending = evaluator.open(members);
     // Deferred clusters are waited for as long as no other cluster has tried the goal.
-    let is_held_up = pending.is_empty() && !evaluator.is_tried(wave_group);
+    let is_held_up = pending.is_empty() && !evaluator.is_tried(group);
     let deferred = if is_held_up { (members & &rollout.aside.0) - &rollout.skipped.0 } else { RoaringBitmap::new() };
     (pending & inputs.silent) | deferred
 }
@@ -451,9 +451,9 @@ pub enum Wait {
 /// goal.
 #[must_use]
 pub fn why(rollout: &Rollout, inputs: &Sight<'_>, cluster: u32) -> Option<Wait> {
-    let evaluator = Turn { rollout, sight: inputs };
-    let (wave_group, members) = inputs.places.iter().find(|(_, members)| members.contains(cluster))?;
-    let is_current = rollout.at.as_ref() == Some(wave_group);
+    let evaluator = Turn { rollout, inputs };
+    let (group, members) = inputs.places.iter().find(|(_, members)| members.contains(cluster))?;
+    let is_current = rollout.at.as_ref() == Some(group);
     if rollout.skipped.contains(cluster) {
         return Some(Wait::Skipped);
     }
@@ -461,33 +461,33 @@ pub fn why(rollout: &Rollout, inputs: &Sight<'_>, cluster: u32) -> Option<Wait> 
         return Some(if inputs.is_impaired { Wait::Impaired } else { Wait::Offline });
     }
     match &rollout.state {
-        State::Failed(wave_group) => return Some(Wait::Failed(wave_group.clone())),
-        State::Paused(attribution) => return Some(Wait::Paused(attribution.clone())),
-        State::Aborted(attribution) => return Some(Wait::Aborted(attribution.clone())),
+        State::Failed(group) => return Some(Wait::Failed(group.clone())),
+        State::Paused(by) => return Some(Wait::Paused(by.clone())),
+        State::Aborted(by) => return Some(Wait::Aborted(by.clone())),
         State::Running | State::Done => {}
     }
     if inputs.is_impaired {
         return Some(Wait::Impaired);
     }
-    if !is_current && !rollout.has_passed(wave_group) {
+    if !is_current && !rollout.has_passed(group) {
         let are_healthy = evaluator.under_way(&rollout.members.0) == 0;
         let soaks_until_millis =
             evaluator.soaks_until(&rollout.members.0).filter(|at| are_healthy && *at > inputs.now_millis);
         let awaits_approval = rollout.at.as_ref().is_some_and(|at| rollout.waits_for_word(at));
         return Some(Wait::Wave {
-            place: wave_group.clone(),
+            place: group.clone(),
             at: rollout.at.clone(),
             soaks_until_millis,
             is_asked: awaits_approval,
         });
     }
-    if is_current && rollout.waits_for_word(wave_group) {
-        return Some(Wait::Approval { wave: wave_group.wave });
+    if is_current && rollout.waits_for_word(group) {
+        return Some(Wait::Approval { wave: group.wave });
     }
     if inputs.shut.contains(cluster) && !rollout.is_hasty() {
         return Some(Wait::Window);
     }
-    let slots = evaluator.slots(wave_group, members);
+    let slots = evaluator.slots(group, members);
     if rollout.under_way() >= slots {
         return Some(Wait::Slot { slots });
     }

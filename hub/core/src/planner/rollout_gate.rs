@@ -15,37 +15,34 @@ use crate::state::command::Pair;
 use crate::state::{Bundle, Fleet};
 
 /// Evaluates the bundle's rollout, and also returns the clusters whose window is open. `None` if there is no rollout.
-pub(super) fn look(
-    (inputs, cluster_index): (&Around, &Standing),
-    bundle_plan: &Draft<'_>,
-) -> Option<(Look, RoaringBitmap)> {
-    let (bundle, members) = (bundle_plan.bundle, &*bundle_plan.members);
+pub(super) fn look((inputs, clusters): (&Around, &Standing), plan: &Draft<'_>) -> Option<(Look, RoaringBitmap)> {
+    let (bundle, members) = (plan.bundle, &*plan.members);
     let rollout = bundle.rollout.as_deref()?;
     let groups = members.places();
     // A completed removal counts as healthy.
-    let gone = (&(&rollout.moved.0 - &members.given) - &members.wanted) - &bundle.removing.0;
-    let excluded = &members.off - &bundle_plan.open;
+    let removed = (&(&rollout.moved.0 - &members.given) - &members.wanted) - &bundle.removing.0;
+    let excluded = &members.off - &plan.open;
     let Windowed { open, shut: window_closed } = inputs.windowed(&rollout.policy, members.waves());
     let rollout_inputs = Sight {
         places: groups,
         off: &members.off,
-        held: &(&bundle_plan.held | &bundle_plan.late),
+        held: &(&plan.held | &plan.late),
         left_alone: &excluded,
         suspended: &(&excluded & &members.wanted),
         away: &inputs.heard.away,
         silent: &inputs.heard.silent,
         unjoined: &inputs.heard.unjoined,
-        well: &((bundle.settled() - &cluster_index.uncounted) | gone),
+        well: &((bundle.settled() - &clusters.uncounted) | removed),
         broken: &bundle.broken(),
         // An offline cluster's dependency may have been met long ago, so its deadline runs.
-        blocked: &(&bundle_plan.blocked - &inputs.heard.silent),
+        blocked: &(&plan.blocked - &inputs.heard.silent),
         shut: &window_closed,
         now_millis: inputs.now_millis,
         is_impaired: inputs.heard.is_impaired,
     };
     let mut evaluation = rollout::look(rollout, &rollout_inputs);
     // An operator requested the cluster's removal, so it does not wait for a wave.
-    evaluation.start |= &cluster_index.leaving & (&members.wanted | &members.given);
+    evaluation.start |= &clusters.leaving & (&members.wanted | &members.given);
     Some((evaluation, open))
 }
 

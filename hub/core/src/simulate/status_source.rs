@@ -15,7 +15,7 @@ use crate::status::{Connection, Memory};
 pub(super) struct SimulatedStatus {
     pub(super) facts: Shelf,
     pub(super) offline: BTreeSet<String>,
-    pub(super) around: Around,
+    pub(super) inputs: Around,
 }
 
 impl Facts for SimulatedStatus {
@@ -30,7 +30,7 @@ impl Facts for SimulatedStatus {
 
 impl Memory for SimulatedStatus {
     fn around(&self) -> Around {
-        self.around.clone()
+        self.inputs.clone()
     }
 
     fn connection(&self, cluster: &str) -> Option<Connection> {

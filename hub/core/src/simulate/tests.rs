@@ -73,7 +73,7 @@ fn rollback_is_reported_as_stopped() {
     let ends = ["c0 failed", "too many clusters failed; rolling the updated clusters back"];
     assert!(story(&outcome).ends_with(&ends), "{outcome:?}");
     assert_eq!(outcome.reached, 0);
-    assert!(outcome.stopped.is_some_and(|why| why.contains("rolled back")));
+    assert!(outcome.stopped.is_some_and(|reason| reason.contains("rolled back")));
     assert!(outcome.ended_millis < 600_000, "{}", outcome.ended_millis);
 }
 

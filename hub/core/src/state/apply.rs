@@ -114,7 +114,7 @@ impl Fleet {
             Command::Recount(reported) => self.recount(reported, moved)?,
             Command::Observe(observations) => self.observe(observations, moved)?,
             Command::Move(moves) => self.make_moves(moves, moved)?,
-            Command::Operator(operator_request) => return self.operate(operator_request, moved),
+            Command::Operator(request) => return self.operate(request, moved),
             Command::Lapse(lapsed) => self.lapse(lapsed),
             Command::Left { cluster } => self.left(cluster)?,
             Command::JoinReplica { token, replica } => self.join_replica(token, *replica)?,
@@ -373,15 +373,15 @@ impl Fleet {
                     continue;
                 }
                 match item.seen {
-                    Some(seen) if bundle.assigned.contains_key(&item.cluster) => {
+                    Some(status) if bundle.assigned.contains_key(&item.cluster) => {
                         if let Some(at) = bundle.unseen.remove(&item.cluster).filter(|_| keeps_generation) {
                             bundle.told.insert(item.cluster, at);
                         }
-                        bundle.see(item.cluster, seen);
+                        bundle.see(item.cluster, status);
                         bundle.hear(item.cluster, self.clock_millis);
                     }
-                    Some(seen) if bundle.removing.contains(item.cluster) => {
-                        bundle.see(item.cluster, seen);
+                    Some(status) if bundle.removing.contains(item.cluster) => {
+                        bundle.see(item.cluster, status);
                     }
                     None if bundle.removing.contains(item.cluster) => {
                         bundle.gone(item.cluster);

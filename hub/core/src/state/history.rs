@@ -85,17 +85,17 @@ impl Fleet {
     #[must_use]
     pub fn past(&self, bundle: &Bundle, rollout: &Rollout, ended_unix_millis: u64) -> Past {
         let last = rollout.entered.len().saturating_sub(1);
-        let wave = |(at, (wave_group, began)): (usize, &(crate::state::rollout::Place, u64))| PastWave {
-            title: title(&rollout.policy, wave_group),
+        let wave = |(at, (group, began)): (usize, &(crate::state::rollout::Place, u64))| PastWave {
+            title: title(&rollout.policy, group),
             began_unix_millis: *began,
             ended_unix_millis: if at == last { ended_unix_millis } else { rollout.left.get(at).copied().unwrap_or(0) },
-            approved: rollout.approved.get(&wave_group.wave).cloned(),
+            approved: rollout.approved.get(&group.wave).cloned(),
         };
         let named = rollout.failed.0.iter().take(FAILED_NAMED_MAX).filter_map(|cluster| {
             let (name, _) = self.by_number(cluster)?;
-            let seen = rollout.failed_as.get(&cluster).copied().unwrap_or_else(|| bundle.seen(cluster));
+            let status = rollout.failed_as.get(&cluster).copied().unwrap_or_else(|| bundle.seen(cluster));
             let message = rollout.failed_words.get(&cluster).cloned();
-            Some(Failed(name.to_owned(), seen, message.unwrap_or_default()))
+            Some(Failed(name.to_owned(), status, message.unwrap_or_default()))
         });
         Past {
             number: rollout.number,
@@ -137,14 +137,14 @@ impl Bundle {
     /// The bundle's status in a cluster, with the first problem from the last report. The result is stored in history.
     #[must_use]
     pub fn in_words(&self, cluster: u32, report: Option<&Report>) -> String {
-        let seen = self.seen(cluster);
+        let status = self.seen(cluster);
         let report = report.filter(|report| !self.is_late(cluster, report.generation));
         match report.and_then(|report| report.problems.first()) {
             Some(ObjectProblem { object: Some(object), message, .. }) => {
-                format!("{}: {object} {message}", state_of(seen))
+                format!("{}: {object} {message}", state_of(status))
             }
-            Some(problem) => format!("{}: {}", state_of(seen), problem.message),
-            None => state_of(seen),
+            Some(problem) => format!("{}: {}", state_of(status), problem.message),
+            None => state_of(status),
         }
     }
 
@@ -191,9 +191,9 @@ impl Bundle {
     /// Records that a pair failed or was aborted in a cluster. Keeps the newest `RELEASES_KEPT` pairs per cluster.
     pub(super) fn reject_in(&mut self, cluster: u32, pair: u32) {
         self.rejected_in.insert((cluster, pair));
-        let there = || self.rejected_in.range((cluster, 0)..=(cluster, u32::MAX));
-        if there().count() > limits::RELEASES_KEPT
-            && let Some(oldest) = there().find(|(_, one)| *one != pair).copied()
+        let pairs = || self.rejected_in.range((cluster, 0)..=(cluster, u32::MAX));
+        if pairs().count() > limits::RELEASES_KEPT
+            && let Some(oldest) = pairs().find(|(_, one)| *one != pair).copied()
         {
             self.rejected_in.remove(&oldest);
         }

@@ -137,8 +137,8 @@ impl Fleet {
         }
     }
 
-    fn deed(&mut self, operator_request: &Act, moved: &mut BTreeSet<u32>) -> Result<String, Refused> {
-        match &operator_request.deed {
+    fn deed(&mut self, request: &Act, moved: &mut BTreeSet<u32>) -> Result<String, Refused> {
+        match &request.deed {
             Deed::CreateToken(token) => {
                 self.add_token(token)?;
                 Ok(stored_text::join_token_created(&token.id))
@@ -150,12 +150,9 @@ impl Fleet {
             Deed::RemoveReplica(id) => Ok(stored_text::replica_removed(*id)),
             Deed::RemoveCluster(name) => self.remove_cluster(name),
             Deed::Leave { cluster, deletes_objects } => self.leave(cluster, *deletes_objects, moved),
-            Deed::Suspend { cluster, bundle, span_millis: duration_millis } => self.suspend(
-                cluster,
-                bundle.as_deref(),
-                *duration_millis,
-                (&operator_request.who, &operator_request.why),
-            ),
+            Deed::Suspend { cluster, bundle, span_millis: duration_millis } => {
+                self.suspend(cluster, bundle.as_deref(), *duration_millis, (&request.who, &request.why))
+            }
             Deed::Resume { cluster, bundle } => self.resume(cluster, bundle.as_deref()),
             Deed::Backup => Ok(stored_text::BACKUP_STARTED.into()),
             Deed::ResumeHub => self.go_on(),
@@ -182,8 +179,8 @@ impl Fleet {
                 }
             }
             Deed::Rollout { bundle, goal, order: action } => {
-                let attribution = Said { who: operator_request.who.clone(), why: operator_request.why.clone() };
-                let done = self.order(bundle, *goal, action, attribution)?;
+                let by = Said { who: request.who.clone(), why: request.why.clone() };
+                let done = self.order(bundle, *goal, action, by)?;
                 // The action may have brought the bundle to its goal, which activates the goal's guard.
                 self.tidy_bundle(bundle);
                 Ok(done)

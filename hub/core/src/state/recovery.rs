@@ -49,17 +49,18 @@ impl Fleet {
 
     /// Marks these variants and variable tables as lost. Lost variants are rendered again.
     #[must_use]
-    pub fn without(mut self, gone: &BTreeSet<Digest>) -> Self {
-        if gone.is_empty() {
+    pub fn without(mut self, missing: &BTreeSet<Digest>) -> Self {
+        if missing.is_empty() {
             return self;
         }
-        let lost = self.pairs.iter().filter(|pair| gone.contains(&pair.variant) || gone.contains(&pair.variables));
+        let lost =
+            self.pairs.iter().filter(|pair| missing.contains(&pair.variant) || missing.contains(&pair.variables));
         self.lost.extend(lost.map(|pair| (*pair, None)).collect::<Vec<_>>());
         self.renderings =
-            self.renderings.iter().filter(|(_, variant)| !gone.contains(*variant)).map(|(a, b)| (*a, *b)).collect();
+            self.renderings.iter().filter(|(_, variant)| !missing.contains(*variant)).map(|(a, b)| (*a, *b)).collect();
         let forget = |bundle: &Bundle| {
             let mut bundle = bundle.clone();
-            bundle.releases.iter_mut().for_each(|release| release.variants.retain(|one| !gone.contains(one)));
+            bundle.releases.iter_mut().for_each(|release| release.variants.retain(|one| !missing.contains(one)));
             Arc::new(bundle)
         };
         self.bundles = self.bundles.iter().map(|(name, bundle)| (name.clone(), forget(bundle))).collect();

@@ -220,13 +220,13 @@ impl Rollout {
 
     pub fn take(&mut self, step: &Step, now_millis: u64) {
         match step {
-            Step::Enter(wave_group, members) => {
+            Step::Enter(group, members) => {
                 if let Some(last) = self.entered.len().checked_sub(1) {
                     self.left.resize(last, 0);
                     self.left.push(self.at_unix_millis);
                 }
-                self.entered.push((wave_group.clone(), self.at_unix_millis));
-                self.at = Some(wave_group.clone());
+                self.entered.push((group.clone(), self.at_unix_millis));
+                self.at = Some(group.clone());
                 self.passed.0 |= &self.members.0;
                 self.members = members.clone();
                 self.well_since = now_millis;
@@ -248,9 +248,9 @@ impl Rollout {
             Step::Waits(clusters) => self.waiting.0 |= &clusters.0,
             Step::Goes(clusters) => {
                 self.waiting.0 -= &clusters.0;
-                let late = clusters.0.iter().filter(|cluster| self.late.contains_key(cluster));
-                let late: Vec<u32> = late.collect();
-                self.late.extend(late.into_iter().map(|cluster| (cluster, now_millis)));
+                let unhealthy = clusters.0.iter().filter(|cluster| self.late.contains_key(cluster));
+                let unhealthy: Vec<u32> = unhealthy.collect();
+                self.late.extend(unhealthy.into_iter().map(|cluster| (cluster, now_millis)));
             }
             Step::Fail(clusters) => {
                 self.failed.0 |= &clusters.0;
@@ -258,7 +258,7 @@ impl Rollout {
             }
             Step::Aside(clusters) => self.aside.0 |= &clusters.0,
             Step::Heard(clusters) => self.aside.0 -= &clusters.0,
-            Step::Stop(wave_group) => self.state = State::Failed(wave_group.clone()),
+            Step::Stop(group) => self.state = State::Failed(group.clone()),
             Step::End => {
                 self.state = State::Done;
                 self.ended_unix_millis = self.at_unix_millis;
@@ -271,8 +271,8 @@ impl Rollout {
 
     /// Whether the rollout has completed this group.
     #[must_use]
-    pub fn has_passed(&self, wave_group: &Place) -> bool {
-        let is_behind = |at: &Place| if self.is_back { wave_group > at } else { wave_group < at };
+    pub fn has_passed(&self, group: &Place) -> bool {
+        let is_behind = |at: &Place| if self.is_back { group > at } else { group < at };
         self.state == State::Done || self.at.as_ref().is_some_and(is_behind)
     }
 
@@ -284,10 +284,10 @@ impl Rollout {
 
     /// Whether this group requires an approval that has not been given.
     #[must_use]
-    pub fn waits_for_word(&self, wave_group: &Place) -> bool {
-        let wave = self.policy.waves.get(wave_group.wave as usize);
+    pub fn waits_for_word(&self, group: &Place) -> bool {
+        let wave = self.policy.waves.get(group.wave as usize);
         let is_required = wave.is_some_and(|wave| wave.approval == Approval::Required) && !self.is_back;
-        is_required && !self.approved.contains_key(&wave_group.wave)
+        is_required && !self.approved.contains_key(&group.wave)
     }
 
     /// The number of clusters that occupy a concurrency slot: updated, not healthy yet, and neither failed nor skipped.

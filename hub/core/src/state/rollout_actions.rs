@@ -25,18 +25,12 @@ fn gone_on(bundle: &str) -> Refused {
 
 impl Fleet {
     /// Executes an action, unless `goal` no longer matches [`Self::action_digest`].
-    pub(super) fn order(
-        &mut self,
-        name: &str,
-        goal: Digest,
-        action: &Order,
-        attribution: Said,
-    ) -> Result<String, Refused> {
+    pub(super) fn order(&mut self, name: &str, goal: Digest, action: &Order, by: Said) -> Result<String, Refused> {
         let known = self.bundles.get(name).ok_or_else(|| Refused::unknown("bundle", name))?;
         let mut bundle = (**known).clone();
         match action {
             Order::RollBack { .. } if goal != self.subject(&bundle, action) => return Err(gone_on(name)),
-            Order::RollBack { to } => return self.roll_back(name, bundle, *to, attribution),
+            Order::RollBack { to } => return self.roll_back(name, bundle, *to, by),
             Order::Unpin => return self.unpin(name, bundle),
             _ => {}
         }
@@ -51,7 +45,7 @@ impl Fleet {
         if retries_all && rollout.is_back && bundle.next.is_some() && bundle.pinned.is_none() {
             return Ok(self.try_again(name, bundle));
         }
-        let message = rollout.order(action, &clusters, attribution, self.clock_millis).map_err(Refused::Because)?;
+        let message = rollout.order(action, &clusters, by, self.clock_millis).map_err(Refused::Because)?;
         match action {
             Order::Abort => self.reject(&mut bundle, &known.goal, &rollout),
             // During a rollback, a retry applies to the rollback itself, so the rejected content stays rejected.
@@ -92,7 +86,7 @@ impl Fleet {
     }
 
     /// Rolls a bundle back to a retained release and pins it there.
-    fn roll_back(&mut self, name: &str, mut bundle: Bundle, to: Digest, attribution: Said) -> Result<String, Refused> {
+    fn roll_back(&mut self, name: &str, mut bundle: Bundle, to: Digest, by: Said) -> Result<String, Refused> {
         let Some(release) = bundle.kept(&to).cloned() else {
             let short = to.short();
             let reason = format!(
@@ -114,7 +108,7 @@ impl Fleet {
         let goal: OrdMap<u32, u32> =
             goal.into_iter().map(|(cluster, pair)| (cluster, self.pairs.intern(pair))).collect();
         self.set_back(&mut bundle, goal);
-        bundle.pinned = Some((to, attribution));
+        bundle.pinned = Some((to, by));
         self.bundles.insert(name.into(), Arc::new(bundle));
         Ok(stored_text::rolled_back(name, to, &release.commit))
     }
@@ -183,12 +177,13 @@ impl Fleet {
     /// Whether a goal would redeploy rejected content to any cluster. A rejected variant is allowed if a cluster in
     /// which it was rejected gets it with different variables, which tests whether they fix it.
     pub(super) fn is_rejected(&self, bundle: &Bundle, goal: &OrdMap<u32, u32>) -> bool {
-        let there = || bundle.rejected_in.iter().filter_map(|(cluster, pair)| Some((*pair, *goal.get(cluster)?)));
-        if there().any(|(bad, now)| bad == now) {
+        let rejected = || bundle.rejected_in.iter().filter_map(|(cluster, pair)| Some((*pair, *goal.get(cluster)?)));
+        if rejected().any(|(bad, now)| bad == now) {
             return true;
         }
         let variant = |pair: u32| self.pairs.pair(pair).map(|pair| pair.variant);
-        let retested = there().filter(|(bad, now)| variant(*bad) == variant(*now)).filter_map(|(bad, _)| variant(bad));
+        let retested =
+            rejected().filter(|(bad, now)| variant(*bad) == variant(*now)).filter_map(|(bad, _)| variant(bad));
         let retested: BTreeSet<Digest> = retested.collect();
         let is_blocked = |variant: Digest| bundle.rejected.contains(&variant) && !retested.contains(&variant);
         !bundle.rejected.is_empty() && goal.values().filter_map(|pair| variant(*pair)).any(is_blocked)
@@ -240,19 +235,13 @@ impl Rollout {
     }
 
     /// Returns the result or the refusal, as text for the operator.
-    fn order(
-        &mut self,
-        action: &Order,
-        clusters: &[u32],
-        attribution: Said,
-        now_millis: u64,
-    ) -> Result<String, String> {
+    fn order(&mut self, action: &Order, clusters: &[u32], by: Said, now_millis: u64) -> Result<String, String> {
         let is_over = !self.is_under_way();
         match (action, &self.state) {
             (Order::Retry { cluster: None }, State::Aborted(_)) => {
                 self.state = State::Running;
-                let late: RoaringBitmap = self.late.keys().copied().collect();
-                self.wait_anew(&(&self.failed.0 | &late), now_millis);
+                let unhealthy: RoaringBitmap = self.late.keys().copied().collect();
+                self.wait_anew(&(&self.failed.0 | &unhealthy), now_millis);
                 return Ok(stored_text::RETRIED_AFTER_ABORT.into());
             }
             (_, State::Done) if !matches!(action, Order::Retry { .. } | Order::Skip { .. }) => {
@@ -265,7 +254,7 @@ impl Rollout {
         }
         Ok(match action {
             Order::Pause => {
-                self.state = State::Paused(attribution);
+                self.state = State::Paused(by);
                 stored_text::PAUSED.into()
             }
             Order::Resume if self.state == State::Running => stored_text::resumed_while_impaired(),
@@ -283,7 +272,7 @@ impl Rollout {
                 return Err(format!("the rollout policy has no wave {}", u64::from(*wave) + 1));
             }
             Order::Approve { wave } => {
-                self.approved.insert(*wave, attribution);
+                self.approved.insert(*wave, by);
                 stored_text::wave_approved(*wave)
             }
             Order::Retry { .. } => self.retry(clusters, now_millis)?,
@@ -292,7 +281,7 @@ impl Rollout {
                 stored_text::cluster_skipped(cluster)
             }
             Order::Expedite => {
-                self.expedited = Some(attribution);
+                self.expedited = Some(by);
                 if matches!(self.state, State::Paused(_)) {
                     return Ok(stored_text::EXPEDITED_WHILE_PAUSED.into());
                 }
@@ -300,7 +289,7 @@ impl Rollout {
                 stored_text::EXPEDITED.into()
             }
             Order::Abort | Order::Supersede if !is_over => {
-                self.state = State::Aborted(attribution);
+                self.state = State::Aborted(by);
                 stored_text::ABORTED.into()
             }
             Order::Abort | Order::Supersede | Order::RollBack { .. } | Order::Unpin => {

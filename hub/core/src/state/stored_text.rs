@@ -29,14 +29,14 @@ pub(super) const ABORTED: &str = "ended where it was";
 
 /// The name of a wave and its group, as history and status show it.
 #[must_use]
-pub fn wave_title(policy: &RolloutPolicySpec, wave_group: &Place) -> String {
-    let wave = policy.waves.get(wave_group.wave as usize);
+pub fn wave_title(policy: &RolloutPolicySpec, group: &Place) -> String {
+    let wave = policy.waves.get(group.wave as usize);
     let name = match wave.and_then(|wave| wave.name.as_ref()) {
         Some(name) => name.clone(),
         None if wave.is_none() => "the clusters that match no wave".into(),
-        None => format!("wave {}", wave_group.wave + 1),
+        None => format!("wave {}", group.wave + 1),
     };
-    if wave_group.group.is_empty() { name } else { format!("{name}, {}", wave_group.group) }
+    if group.group.is_empty() { name } else { format!("{name}, {}", group.group) }
 }
 
 pub(super) fn audit_line(fleet: &Fleet, action: &Deed) -> String {
@@ -46,11 +46,11 @@ pub(super) fn audit_line(fleet: &Fleet, action: &Deed) -> String {
     let Some(rollout) = rollout.filter(|_| !matches!(kind, Order::RollBack { .. } | Order::Unpin)) else {
         return text;
     };
-    let wave_group = match kind {
+    let group = match kind {
         Order::Approve { wave } => Some(Place { wave: *wave, group: String::new() }),
         _ => rollout.at.clone(),
     };
-    let at = wave_group.map(|wave_group| format!(", {}", wave_title(&rollout.policy, &wave_group))).unwrap_or_default();
+    let at = group.map(|group| format!(", {}", wave_title(&rollout.policy, &group))).unwrap_or_default();
     format!("{text}: number {}, release {}{at}", rollout.number, rollout.release.short())
 }
 
@@ -165,11 +165,13 @@ pub(super) fn hub_recovered(state_unix_millis: u64) -> String {
     format!("recovered from the state of {}", time::utc(state_unix_millis))
 }
 
-pub(super) fn hub_resumed(late: usize) -> String {
-    let waits = match late {
+pub(super) fn hub_resumed(pending: usize) -> String {
+    let waits = match pending {
         0 => String::new(),
         1 => "; one cluster has not said yet what it holds, and is left as it is until then".into(),
-        late => format!("; {late} clusters have not said yet what they hold, and are left as they are until then"),
+        pending => {
+            format!("; {pending} clusters have not said yet what they hold, and are left as they are until then")
+        }
     };
     format!("the hub goes on, and moves clusters to what Git says{waits}")
 }

@@ -328,9 +328,9 @@ impl Bundle {
     fn note_untried(&mut self) {
         let unfinished = self.rollout.as_ref().filter(|last| last.state != State::Done && !last.is_back);
         let Some(last) = unfinished.cloned() else { return };
-        let late: RoaringBitmap = last.late.keys().copied().collect();
+        let unhealthy: RoaringBitmap = last.late.keys().copied().collect();
         self.untried.0 -= &last.moved.0;
-        self.untried.0 |= (&last.moved.0 - &last.passed.0) | late;
+        self.untried.0 |= (&last.moved.0 - &last.passed.0) | unhealthy;
     }
 
     /// Makes a rollout also wait for clusters that already have its goal from an unfinished rollout.
@@ -339,8 +339,8 @@ impl Bundle {
         let has_goal = has_goal.collect::<RoaringBitmap>() - &rollout.moved.0;
         let last = self.rollout.as_ref().filter(|last| !last.is_back);
         let since = |cluster: u32| last.and_then(|last| last.late.get(&cluster).copied()).unwrap_or(now_millis);
-        let (healthy, late): (Vec<u32>, Vec<u32>) = has_goal.iter().partition(|cluster| self.is_settled(*cluster));
-        rollout.late.extend(late.into_iter().map(|cluster| (cluster, since(cluster))));
+        let (healthy, unhealthy): (Vec<u32>, Vec<u32>) = has_goal.iter().partition(|cluster| self.is_settled(*cluster));
+        rollout.late.extend(unhealthy.into_iter().map(|cluster| (cluster, since(cluster))));
         rollout.well.extend(healthy.into_iter().map(|cluster| (cluster, now_millis)));
         if !has_goal.is_disjoint(&rollout.members.0) {
             // They soak as long as the other clusters of the group.
@@ -420,9 +420,8 @@ impl Rollout {
     /// progressing.
     #[must_use]
     pub fn gives_way(&self) -> bool {
-        let first = self.entered.first().map(|(wave_group, _)| wave_group.wave);
-        let is_first =
-            self.entered.iter().all(|(wave_group, _)| Some(wave_group.wave) == first) || self.moved.is_empty();
+        let first = self.entered.first().map(|(group, _)| group.wave);
+        let is_first = self.entered.iter().all(|(group, _)| Some(group.wave) == first) || self.moved.is_empty();
         !self.is_back && (self.state != State::Running || is_first || self.is_asked())
     }
 

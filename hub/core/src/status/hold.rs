@@ -201,8 +201,8 @@ fn of_leaving(leaving: &Leaving, connection: Option<&Connection>) -> Hold {
 /// The hold on one bundle in one cluster, if any.
 pub(super) fn of_bundle(
     fleet: &Fleet,
-    status_source: &impl Memory,
-    rollout_holds: &Turns<'_>,
+    replica: &impl Memory,
+    holds: &Turns<'_>,
     target: &ClusterBundle<'_>,
     view: &BundleView,
 ) -> Option<Hold> {
@@ -210,24 +210,23 @@ pub(super) fn of_bundle(
         return Some(hold);
     }
     if let Some(held) = target.bundle.held.get(&target.known.number) {
-        return Some(of_guard(fleet, status_source, target, held.since_unix_millis));
+        return Some(of_guard(fleet, replica, target, held.since_unix_millis));
     }
-    if let Some(hold) = of_old_spoke(fleet, status_source, target) {
+    if let Some(hold) = of_old_spoke(fleet, replica, target) {
         return Some(hold);
     }
-    let rollout_hold = rollout_holds.hold(target, view);
+    let rollout_hold = holds.hold(target, view);
     // A bundle that is being removed moves together with the new owner of its objects, so that bundle's wave is the
     // real cause.
     let is_being_removed = view.goal_variant.is_none();
     if (rollout_hold.is_none() || is_being_removed)
-        && let Some(hold) = of_successor(fleet, status_source, rollout_holds, target)
+        && let Some(hold) = of_successor(fleet, replica, holds, target)
     {
         return Some(hold);
     }
     // A problem with the cluster itself is more useful than its position in the rollout.
-    let specific = of_state(target, view)
-        .or(rollout_hold)
-        .or_else(|| of_predecessor(fleet, status_source, rollout_holds, target, view));
+    let specific =
+        of_state(target, view).or(rollout_hold).or_else(|| of_predecessor(fleet, replica, holds, target, view));
     specific.or_else(|| {
         let Defect { message, since_unix_millis } = target.defect?;
         let message = format!("{message} (the cluster keeps its current release until this is fixed)");
@@ -236,11 +235,11 @@ pub(super) fn of_bundle(
 }
 
 /// The goal needs a feature that the connected spoke lacks. An offline spoke may be upgraded by the time it connects.
-fn of_old_spoke(fleet: &Fleet, status_source: &impl Memory, target: &ClusterBundle<'_>) -> Option<Hold> {
+fn of_old_spoke(fleet: &Fleet, replica: &impl Memory, target: &ClusterBundle<'_>) -> Option<Hold> {
     let number = target.known.number;
     let is_connected = target.connection.is_some_and(|one| one.connected);
     let goal = fleet.goal(target.bundle, number).filter(|_| is_connected && !target.bundle.has_goal(number))?;
-    let required = guard::unsupported_rules(fleet, status_source, number, &goal.variant)?;
+    let required = guard::unsupported_rules(fleet, replica, number, &goal.variant)?;
     let next_step = if fleet.level < SPOKE_RULES_LEVEL {
         "finish upgrading the hub replicas, then upgrade drover-spoke in this cluster".to_owned()
     } else {
@@ -332,20 +331,15 @@ fn of_report(view: &BundleView) -> Option<Hold> {
 }
 
 /// The hold for objects that move to a bundle that is not updated yet, or that involve another bundle's queued goal.
-fn of_successor(
-    fleet: &Fleet,
-    status_source: &impl Memory,
-    rollout_holds: &Turns<'_>,
-    target: &ClusterBundle<'_>,
-) -> Option<Hold> {
+fn of_successor(fleet: &Fleet, replica: &impl Memory, holds: &Turns<'_>, target: &ClusterBundle<'_>) -> Option<Hold> {
     let (bundle, number) = (target.bundle, target.known.number);
     if bundle.has_goal(number) || guard::keeps(target.known, bundle) {
         return None;
     }
-    if let Some(hold) = rollout_holds.behind_queued(status_source, target) {
+    if let Some(hold) = holds.behind_queued(replica, target) {
         return Some(hold);
     }
-    let removals = guard::loss(fleet, (target.full, bundle), number, status_source)?;
+    let removals = guard::loss(fleet, (target.full, bundle), number, replica)?;
     let new_owner = removals.waits.first()?;
     let objects = removals.handed.get(new_owner).map_or(0, Vec::len);
     let more = match removals.waits.len() - 1 {
@@ -357,7 +351,7 @@ fn of_successor(
     let message = format!(
         "{objects} to bundle {new_owner}{more}, which must be updated first to avoid deleting and recreating \
              {them}; {}",
-        rollout_holds.why_not(status_source, target, new_owner)
+        holds.why_not(replica, target, new_owner)
     );
     Some(Hold { bundle: Some(new_owner.clone()), ..hold(HoldKind::Owner, None, message) })
 }
@@ -365,8 +359,8 @@ fn of_successor(
 /// The hold for objects that another bundle has not released yet.
 fn of_predecessor(
     fleet: &Fleet,
-    status_source: &impl Memory,
-    rollout_holds: &Turns<'_>,
+    replica: &impl Memory,
+    holds: &Turns<'_>,
     target: &ClusterBundle<'_>,
     view: &BundleView,
 ) -> Option<Hold> {
@@ -377,20 +371,20 @@ fn of_predecessor(
     let gives = |(name, bundle): &(&String, &std::sync::Arc<crate::state::Bundle>)| {
         let is_off = !bundle.has_goal(number);
         is_off
-            && guard::loss(fleet, (name.as_str(), &***bundle), number, status_source)
+            && guard::loss(fleet, (name.as_str(), &***bundle), number, replica)
                 .is_some_and(|removals| removals.waits.contains(target.full))
     };
-    let (previous_owner, _) = fleet.bundles.iter().find(gives)?;
+    let (old_owner, _) = fleet.bundles.iter().find(gives)?;
     let message = format!(
-        "this bundle takes objects over from bundle {previous_owner}, which has not been updated in this cluster yet; {}",
-        rollout_holds.why_not(status_source, target, previous_owner)
+        "this bundle takes objects over from bundle {old_owner}, which has not been updated in this cluster yet; {}",
+        holds.why_not(replica, target, old_owner)
     );
-    Some(Hold { bundle: Some(previous_owner.clone()), ..hold(HoldKind::Owner, None, message) })
+    Some(Hold { bundle: Some(old_owner.clone()), ..hold(HoldKind::Owner, None, message) })
 }
 
-fn of_guard(fleet: &Fleet, status_source: &impl Memory, target: &ClusterBundle<'_>, since: u64) -> Hold {
+fn of_guard(fleet: &Fleet, replica: &impl Memory, target: &ClusterBundle<'_>, since: u64) -> Hold {
     let (bundle, number) = (target.bundle, target.known.number);
-    let removals = guard::loss(fleet, (target.full, bundle), number, status_source).unwrap_or_default();
+    let removals = guard::loss(fleet, (target.full, bundle), number, replica).unwrap_or_default();
     let total = removals.objects.len() as u64;
     let all = if removals.empties {
         ", which is everything the bundle has in this cluster"
@@ -408,7 +402,7 @@ fn of_guard(fleet: &Fleet, status_source: &impl Memory, target: &ClusterBundle<'
         0 => String::new(),
         surviving => format!("; {surviving} more would be kept or moved to another bundle"),
     };
-    let transfer = guard::doubt(fleet, status_source, (target.full, bundle), number, &removals);
+    let transfer = guard::doubt(fleet, replica, (target.full, bundle), number, &removals);
     let transfer =
         transfer.map(|transfer| format!("{}. Otherwise, ", in_doubt(target, transfer, them))).unwrap_or_default();
     let approved = if guard::is_approved(bundle, number) { " (approved)" } else { "" };

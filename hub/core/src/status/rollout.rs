@@ -75,13 +75,13 @@ pub struct Trouble {
 
 /// The rollouts of the bundles in `only`, or of all bundles if it is empty.
 #[must_use]
-pub fn rollouts(fleet: &Fleet, status_source: &impl Memory, only: &[String]) -> Vec<RolloutView> {
-    let rollout_holds = Turns::new(fleet, status_source.around());
+pub fn rollouts(fleet: &Fleet, replica: &impl Memory, only: &[String]) -> Vec<RolloutView> {
+    let holds = Turns::new(fleet, replica.around());
     let wanted = fleet.bundles.iter().filter(|(name, _)| only.is_empty() || only.contains(name));
     wanted
         .filter_map(|(name, bundle)| {
             let rollout = bundle.rollout.as_ref()?;
-            Some(ViewBuilder { fleet, memory: status_source, turns: &rollout_holds, name, bundle, rollout }.view())
+            Some(ViewBuilder { fleet, memory: replica, turns: &holds, name, bundle, rollout }.view())
         })
         .collect()
 }
@@ -130,7 +130,7 @@ impl<M: Memory> ViewBuilder<'_, M> {
             rollout: with_readable_state(bundle, rollout),
             clusters: all().count() as u64,
             well: healthy.len(),
-            waves: groups.keys().map(|wave_group| self.wave(wave_group, &rollout_inputs)).collect(),
+            waves: groups.keys().map(|group| self.wave(group, &rollout_inputs)).collect(),
             has_next: bundle.next.is_some(),
             pinned: bundle.pinned.clone(),
             is_impaired: inputs.heard.is_impaired,
@@ -138,72 +138,62 @@ impl<M: Memory> ViewBuilder<'_, M> {
         }
     }
 
-    fn wave(&self, wave_group: &Place, rollout_inputs: &Sight<'_>) -> WaveView {
+    fn wave(&self, group: &Place, inputs: &Sight<'_>) -> WaveView {
         let rollout = self.rollout;
-        let members = rollout_inputs.places.get(wave_group).cloned().unwrap_or_default();
-        let (state, slots) = rollout::stand(rollout, rollout_inputs, wave_group);
-        let healthy = &members & rollout_inputs.well;
-        let in_flight = (&members & &rollout.moved.0) - rollout_inputs.off - &healthy;
+        let members = inputs.places.get(group).cloned().unwrap_or_default();
+        let (state, slots) = rollout::stand(rollout, inputs, group);
+        let healthy = &members & inputs.well;
+        let in_flight = (&members & &rollout.moved.0) - inputs.off - &healthy;
         let failed = &members & &rollout.failed.0;
-        let awaited = rollout::awaited(rollout, rollout_inputs, wave_group) - &failed;
+        let awaited = rollout::awaited(rollout, inputs, group) - &failed;
         let mut problems: Vec<u32> = (&(&in_flight | &failed) | &awaited).iter().collect();
         // List failed clusters first, because operators look for them.
         problems.sort_by_key(|cluster| (!failed.contains(*cluster), !awaited.contains(*cluster), *cluster));
-        let began = rollout.entered.iter().rev().find(|(entered, _)| entered == wave_group);
+        let began = rollout.entered.iter().rev().find(|(entered, _)| entered == group);
         WaveView {
-            title: title(&rollout.policy, wave_group),
-            wave: wave_group.wave,
+            title: title(&rollout.policy, group),
+            wave: group.wave,
             stand: state,
-            soaks_millis: if let Stand::Soaks(until) = state {
-                until.saturating_sub(rollout_inputs.now_millis)
-            } else {
-                0
-            },
+            soaks_millis: if let Stand::Soaks(until) = state { until.saturating_sub(inputs.now_millis) } else { 0 },
             slots,
             clusters: members.len(),
             well: healthy.len(),
             under_way: (&in_flight - &failed).len(),
             failed: failed.len(),
-            silent: members.intersection_len(rollout_inputs.silent),
+            silent: members.intersection_len(inputs.silent),
             shut: if state == Stand::UnderWay {
-                ((&members & rollout_inputs.off)
-                    & ((rollout_inputs.shut - rollout_inputs.silent) - rollout_inputs.held))
-                    .len()
+                ((&members & inputs.off) & ((inputs.shut - inputs.silent) - inputs.held)).len()
             } else {
                 0
             },
-            held: (&members & rollout_inputs.off).intersection_len(rollout_inputs.held),
+            held: (&members & inputs.off).intersection_len(inputs.held),
             began_unix_millis: began.map_or(0, |(_, at)| *at),
-            approved: rollout.approved.get(&wave_group.wave).cloned(),
-            troubles: problems
-                .iter()
-                .take(NAMED_MAX)
-                .filter_map(|at| self.problem(*at, &awaited, rollout_inputs))
-                .collect(),
+            approved: rollout.approved.get(&group.wave).cloned(),
+            troubles: problems.iter().take(NAMED_MAX).filter_map(|at| self.problem(*at, &awaited, inputs)).collect(),
             troubles_more: problems.len().saturating_sub(NAMED_MAX) as u64,
         }
     }
 
-    fn problem(&self, cluster: u32, awaited: &RoaringBitmap, rollout_inputs: &Sight<'_>) -> Option<Trouble> {
+    fn problem(&self, cluster: u32, awaited: &RoaringBitmap, inputs: &Sight<'_>) -> Option<Trouble> {
         let (name, _) = self.fleet.by_number(cluster)?;
         Some(Trouble {
             cluster: name.to_owned(),
             has_failed: self.rollout.failed.contains(cluster),
             is_awaited: awaited.contains(cluster),
-            message: self.problem_message(name, cluster, rollout_inputs),
+            message: self.problem_message(name, cluster, inputs),
         })
     }
 
     /// A cluster's problem, from its spoke's report if there is one.
-    fn problem_message(&self, name: &str, cluster: u32, rollout_inputs: &Sight<'_>) -> String {
-        if rollout_inputs.away.contains(cluster) {
+    fn problem_message(&self, name: &str, cluster: u32, inputs: &Sight<'_>) -> String {
+        if inputs.away.contains(cluster) {
             return "the spoke is not connected".into();
         }
-        if self.rollout.failed.contains(cluster) && rollout_inputs.off.contains(cluster) {
+        if self.rollout.failed.contains(cluster) && inputs.off.contains(cluster) {
             return "the spoke was offline when its wave started".into();
         }
         // For a cluster that already has the goal, the spoke's report is more useful.
-        let suspension = self.fleet.suspension(name, self.name).filter(|_| rollout_inputs.off.contains(cluster));
+        let suspension = self.fleet.suspension(name, self.name).filter(|_| inputs.off.contains(cluster));
         if let Some((_, one)) = suspension {
             return format!("suspended until {}", time::utc(one.until_unix_millis));
         }

@@ -75,7 +75,7 @@ impl<'a> Turns<'a> {
             return Some(behind_next(target, rollout));
         }
         let (none, groups) = (RoaringBitmap::new(), self.places(target.full, target.bundle, rollout));
-        let rollout_inputs = Sight {
+        let inputs = Sight {
             places: &groups,
             off: &none,
             held: &none,
@@ -92,7 +92,7 @@ impl<'a> Turns<'a> {
             is_impaired: self.around.heard.is_impaired,
         };
         let cluster = target.known.number;
-        let Some(wait) = rollout::why(rollout, &rollout_inputs, cluster) else {
+        let Some(wait) = rollout::why(rollout, &inputs, cluster) else {
             // The pinned release may use variables that this cluster no longer defines.
             return target.bundle.pinned.as_ref().map(|pinned| held_back(target.full, pinned));
         };
@@ -113,28 +113,26 @@ impl<'a> Turns<'a> {
             }
             Wait::Failed(at) => hold.behind = Some(title(policy, &at)),
             Wait::Slot { slots } => hold.slots = Some(slots),
-            Wait::Paused(attribution) | Wait::Aborted(attribution) => hold.by = Some(attribution.who),
+            Wait::Paused(by) | Wait::Aborted(by) => hold.by = Some(by.who),
             Wait::Approval { .. } | Wait::Offline | Wait::Skipped | Wait::Impaired => {}
         }
         Some(hold)
     }
 
     /// The hold for a transfer with another bundle whose new goal is still queued.
-    pub(super) fn behind_queued(&self, status_source: &impl Memory, target: &ClusterBundle<'_>) -> Option<Hold> {
+    pub(super) fn behind_queued(&self, replica: &impl Memory, target: &ClusterBundle<'_>) -> Option<Hold> {
         let find = || {
             let mut queued = self.queued.borrow_mut();
             let queued = queued.get_or_insert_default();
-            queued.follow(self.fleet, status_source);
-            queued.awaited(self.fleet, status_source, target.full, target.bundle)
+            queued.follow(self.fleet, replica);
+            queued.awaited(self.fleet, replica, target.full, target.bundle)
         };
         let mut behind = self.behind.borrow_mut();
         let mut awaited = behind.entry(target.full.to_owned()).or_insert_with(find).iter();
         let (other, _) = awaited.find(|(_, clusters)| clusters.contains(target.known.number))?;
         let until = match self.fleet.bundles.get(other)?.pinned {
-            Some(_) => format!("is pinned to an older release; run `drover rollback {other} --unpin` to release it"),
-            None => format!(
-                "is still finishing an older rollout; run `drover rollout supersede {other}` to start its new one now"
-            ),
+            Some(_) => format!("is pinned to an older release; run `drover rollback {other} --unpin`"),
+            None => format!("is still in an older rollout; run `drover rollout supersede {other}` to end it"),
         };
         let message =
             format!("objects move between this bundle and {other}, so both must update together, but {other} {until}");
@@ -142,9 +140,9 @@ impl<'a> Turns<'a> {
     }
 
     /// The next step for an operator when this bundle waits for `other`.
-    pub(super) fn why_not(&self, status_source: &impl Memory, target: &ClusterBundle<'_>, other: &str) -> String {
-        let mut missing = self.words_missing(status_source, target.full, target.known.number).into_iter();
-        match missing.find(|(unapproved, _)| self.is_crossed(status_source, target.full, unapproved)) {
+    pub(super) fn why_not(&self, replica: &impl Memory, target: &ClusterBundle<'_>, other: &str) -> String {
+        let mut missing = self.words_missing(replica, target.full, target.known.number).into_iter();
+        match missing.find(|(unapproved, _)| self.is_crossed(replica, target.full, unapproved)) {
             Some((unapproved, wave)) => {
                 format!("this needs an approval: `drover rollout approve {unapproved} --wave {}`", wave + 1)
             }
@@ -157,17 +155,17 @@ impl<'a> Turns<'a> {
         let bundle = self.fleet.bundles.get(name)?;
         let rollout = bundle.rollout.as_deref().filter(|rollout| rollout.state == State::Running)?;
         let groups = self.places(name, bundle, rollout);
-        let (target, _) = groups.iter().find(|(_, members)| members.contains(cluster))?;
-        let comes_later = !rollout.has_passed(target) && rollout.at.as_ref() != Some(target);
-        (comes_later && rollout.waits_for_word(target)).then_some(target.wave)
+        let (group, _) = groups.iter().find(|(_, members)| members.contains(cluster))?;
+        let comes_later = !rollout.has_passed(group) && rollout.at.as_ref() != Some(group);
+        (comes_later && rollout.waits_for_word(group)).then_some(group.wave)
     }
 
     /// Whether `other` waits for this bundle, directly or indirectly. That is a deadlock: `other` would ask for its
     /// approval only on reaching the wave, which it never does.
-    fn is_crossed(&self, status_source: &impl Memory, name: &str, other: &str) -> bool {
+    fn is_crossed(&self, replica: &impl Memory, name: &str, other: &str) -> bool {
         let (mut open, mut seen) = (vec![other], BTreeSet::from([other]));
         while let Some(waiting) = open.pop() {
-            let awaited = self.awaited(status_source, waiting);
+            let awaited = self.awaited(replica, waiting);
             if awaited.contains(&name) {
                 return true;
             }
@@ -178,28 +176,21 @@ impl<'a> Turns<'a> {
 
     /// The bundles that this bundle's current wave waits for: those with a later wave that needs approval, and
     /// dependencies that are not updated yet.
-    fn awaited(&self, status_source: &impl Memory, name: &str) -> BTreeSet<&'a str> {
+    fn awaited(&self, replica: &impl Memory, name: &str) -> BTreeSet<&'a str> {
         let bundle = self.fleet.bundles.get(name);
         let Some((bundle, rollout)) = bundle.and_then(|one| Some((one, one.rollout.as_ref()?))) else {
             return BTreeSet::new();
         };
         let needed = |at: u32| {
-            let all = self
-                .fleet
-                .goal(bundle, at)
-                .and_then(|pair| status_source.depends_on(&pair.variant))
-                .unwrap_or_default();
+            let all =
+                self.fleet.goal(bundle, at).and_then(|pair| replica.depends_on(&pair.variant)).unwrap_or_default();
             let others = all.into_iter().filter_map(|one| self.fleet.bundles.get_key_value(&one.bundle));
             others.filter(move |(_, other)| !other.has_goal(at)).map(|(other, _)| other.as_str())
         };
         let find = || {
             let is_stalled = rollout.under_way() <= rollout.waiting.0.len();
-            let approvals = rollout
-                .members
-                .0
-                .iter()
-                .filter(|_| is_stalled)
-                .flat_map(|at| self.words_missing(status_source, name, at));
+            let approvals =
+                rollout.members.0.iter().filter(|_| is_stalled).flat_map(|at| self.words_missing(replica, name, at));
             approvals.map(|(other, _)| other).chain(rollout.waiting.0.iter().flat_map(needed)).collect()
         };
         self.awaited.borrow_mut().entry(name.to_owned()).or_insert_with(find).clone()
@@ -207,12 +198,12 @@ impl<'a> Turns<'a> {
 
     /// The bundles that must update together with this one in a cluster, and whose wave there has not started and needs
     /// approval.
-    fn words_missing(&self, status_source: &impl Memory, name: &str, cluster: u32) -> Vec<(&'a str, u32)> {
+    fn words_missing(&self, replica: &impl Memory, name: &str, cluster: u32) -> Vec<(&'a str, u32)> {
         let others = self.fleet.bundles.keys().filter(|other| *other != name);
         let mut missing: Vec<_> =
             others.filter_map(|other| Some((other.as_str(), self.unasked(other, cluster)?))).collect();
         if !missing.is_empty() {
-            let transfers = self.ties.get_or_init(|| ties(self.fleet, status_source)).get(&cluster);
+            let transfers = self.ties.get_or_init(|| ties(self.fleet, replica)).get(&cluster);
             let together = planner::tied(transfers.map(Vec::as_slice).unwrap_or_default(), name);
             missing.retain(|(other, _)| together.contains(other));
         }
@@ -257,13 +248,13 @@ pub(super) fn with_readable_state(bundle: &Bundle, rollout: &Arc<Rollout>) -> Ar
 /// Pending transfers as (previous owner, new owner), by cluster.
 type Ties<'a> = BTreeMap<u32, Vec<(&'a str, &'a str)>>;
 
-fn ties<'a>(fleet: &'a Fleet, status_source: &impl Memory) -> Ties<'a> {
-    let (mut calculator, mut transfers) = (Losses::new(fleet, status_source), Ties::new());
-    for (previous_owner, bundle) in fleet.bundles.iter().filter(|(_, bundle)| !bundle.is_at_goal()) {
+fn ties<'a>(fleet: &'a Fleet, replica: &impl Memory) -> Ties<'a> {
+    let (mut cache, mut transfers) = (Losses::new(fleet, replica), Ties::new());
+    for (old_owner, bundle) in fleet.bundles.iter().filter(|(_, bundle)| !bundle.is_at_goal()) {
         let off_goal = bundle.assigned.keys().copied().filter(|cluster| !bundle.has_goal(*cluster));
-        for (cluster, removals) in calculator.of(previous_owner, bundle, off_goal) {
+        for (cluster, removals) in cache.of(old_owner, bundle, off_goal) {
             for (new_owner, _) in removals.waits.iter().filter_map(|new_owner| fleet.bundles.get_key_value(new_owner)) {
-                transfers.entry(cluster).or_default().push((previous_owner, new_owner));
+                transfers.entry(cluster).or_default().push((old_owner, new_owner));
             }
         }
     }
@@ -310,7 +301,7 @@ fn approve(bundle: &str, rollout: &Rollout) -> String {
 fn words(bundle: &str, rollout: &Rollout, wait: &Wait, now_millis: u64) -> (HoldKind, String) {
     let policy = &rollout.policy;
     match wait {
-        Wait::Wave { place: target, at, soaks_until_millis, is_asked: awaits_approval } => {
+        Wait::Wave { place: group, at, soaks_until_millis, is_asked: awaits_approval } => {
             let before = at.as_ref().map_or_else(|| "the first wave".into(), |at| wave_label(policy, at));
             let progress = match soaks_until_millis {
                 Some(until) => {
@@ -319,14 +310,14 @@ fn words(bundle: &str, rollout: &Rollout, wait: &Wait, now_millis: u64) -> (Hold
                 None if *awaits_approval => approve(bundle, rollout),
                 None => "is running".into(),
             };
-            (HoldKind::Wave, format!("waiting for {}; {before} {progress}", wave_label(policy, target)))
+            (HoldKind::Wave, format!("waiting for {}; {before} {progress}", wave_label(policy, group)))
         }
         Wait::Slot { slots } => {
             (HoldKind::Slot, format!("waiting for a free slot: the wave updates {slots} at a time (maxConcurrent)"))
         }
         Wait::Approval { wave: number } => {
-            let target = Place { wave: *number, group: String::new() };
-            let name = wave_label(policy, &target);
+            let group = Place { wave: *number, group: String::new() };
+            let name = wave_label(policy, &group);
             (HoldKind::Approval, format!("{name} {}", approve(bundle, rollout)))
         }
         Wait::Window => (HoldKind::Window, "the maintenance window is closed".into()),
@@ -334,8 +325,8 @@ fn words(bundle: &str, rollout: &Rollout, wait: &Wait, now_millis: u64) -> (Hold
             (HoldKind::Offline, "the spoke is not connected; the cluster is updated when it reconnects".into())
         }
         Wait::Skipped => (HoldKind::Skipped, "an operator skipped this cluster in the current rollout".into()),
-        Wait::Failed(target) => {
-            let name = wave_label(policy, target);
+        Wait::Failed(group) => {
+            let name = wave_label(policy, group);
             let next = format!(
                 "push a fix or run `drover rollback {bundle}` (`drover rollout resume {bundle}` would deploy \
                      the failing release to more clusters)"

@@ -33,10 +33,10 @@ pub struct BundleSummary {
 
 /// Summarizes all bundles. Settled clusters are counted from bitmaps; only the others are examined one by one.
 #[must_use]
-pub fn bundles(fleet: &Fleet, status_source: &impl Memory) -> Vec<BundleSummary> {
-    let connections = Connections::of(fleet, status_source);
-    let defects = defects(fleet, status_source);
-    let summary = |(name, bundle)| summary(fleet, status_source, &connections, (name, bundle), defects.get(name));
+pub fn bundles(fleet: &Fleet, replica: &impl Memory) -> Vec<BundleSummary> {
+    let connections = Connections::of(fleet, replica);
+    let defects = defects(fleet, replica);
+    let summary = |(name, bundle)| summary(fleet, replica, &connections, (name, bundle), defects.get(name));
     fleet.bundles.iter().map(|(name, bundle)| summary((name, &**bundle))).collect()
 }
 
@@ -47,9 +47,9 @@ struct Connections {
 }
 
 impl Connections {
-    fn of(fleet: &Fleet, status_source: &impl Memory) -> Self {
+    fn of(fleet: &Fleet, replica: &impl Memory) -> Self {
         let mut all: Vec<(u32, Option<Connection>)> =
-            fleet.clusters.iter().map(|(name, known)| (known.number, status_source.connection(name))).collect();
+            fleet.clusters.iter().map(|(name, known)| (known.number, replica.connection(name))).collect();
         all.sort_by_key(|(number, _)| *number);
         let is_connected = |one: &Option<Connection>| one.as_ref().is_some_and(|one| one.connected);
         let connected = all.iter().filter(|(_, one)| is_connected(one)).map(|(number, _)| *number).collect();
@@ -64,7 +64,7 @@ impl Connections {
 
 fn summary(
     fleet: &Fleet,
-    status_source: &impl Memory,
+    replica: &impl Memory,
     connections: &Connections,
     (name, bundle): (&String, &Bundle),
     defect: Option<&Defect>,
@@ -88,7 +88,7 @@ fn summary(
     let is_held = |number: &u32| {
         let Some((cluster, known)) = fleet.by_number(*number) else { return false };
         let connection = connections.get(*number);
-        is_held(fleet, status_source, &ClusterBundle { cluster, known, full: name, bundle, connection, defect })
+        is_held(fleet, replica, &ClusterBundle { cluster, known, full: name, bundle, connection, defect })
     };
     let held = unsettled.iter().filter(is_held).count() as u64;
     BundleSummary {
@@ -107,13 +107,11 @@ fn summary(
 }
 
 /// Whether an unsettled cluster has a hold.
-fn is_held(fleet: &Fleet, status_source: &impl Memory, target: &ClusterBundle<'_>) -> bool {
+fn is_held(fleet: &Fleet, replica: &impl Memory, target: &ClusterBundle<'_>) -> bool {
     // Counting a guard hold does not require computing its deletions.
     if target.defect.is_some() || target.bundle.held.contains_key(&target.known.number) {
         return true;
     }
     let is_held = |view: &super::BundleView| !view.is_at_goal && target.bundle.rollout.is_some();
-    target
-        .without_hold(fleet, status_source)
-        .is_some_and(|view| is_held(&view) || hold::of_state(target, &view).is_some())
+    target.without_hold(fleet, replica).is_some_and(|view| is_held(&view) || hold::of_state(target, &view).is_some())
 }

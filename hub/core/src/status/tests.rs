@@ -112,7 +112,7 @@ impl Fixture {
     fn see(&mut self, variant: &str, sync: Sync, health: Health, problem: Option<&str>) {
         let generation = self.fleet.clusters["a"].generation;
         // A spoke reports both the flag and the details of a local suspension.
-        let suspended = problem.is_some_and(|words| words.starts_with("is suspended"));
+        let suspended = problem.is_some_and(|text| text.starts_with("is suspended"));
         let flags = u8::from(suspended) << 1;
         self.apply(Command::Observe(Observations {
             bundles: vec!["main/web".into()],

@@ -49,8 +49,8 @@ pub fn compare(fleet: &Fleet, spoke: Spoke<'_>, reported: Vec<Recount>, bodies: 
     // If a variable table is missing, adopt every assignment from the spoke.
     let entries = known.and_then(|known| fleet.entries(known, |digest| bodies.variables(digest))).unwrap_or_default();
     let names: BTreeSet<&str> = reported.iter().map(|one| &*one.bundle).collect();
-    let here = known.map(|known| fleet.bundles_in(known)).unwrap_or_default();
-    let gone = here.into_iter().filter(|name| !names.contains(name)).map(str::to_owned).collect();
+    let recorded = known.map(|known| fleet.bundles_in(known)).unwrap_or_default();
+    let gone = recorded.into_iter().filter(|name| !names.contains(name)).map(str::to_owned).collect();
     let (mut held, mut tables, mut lists) = (Vec::new(), Vec::new(), Vec::new());
     for Recount { bundle, entry, objects, orphans } in reported {
         let is_lost = matches!(&entry, Entry::Run(run) if !bodies.has_variant(&run.variant));

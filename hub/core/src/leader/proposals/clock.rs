@@ -54,13 +54,13 @@ impl Waiting {
         connectivity.is_impaired &= fleet.clock_millis >= fleet.trusts_silence_until;
         let next = self.around.next(connectivity, maintenance, minute);
         let before = std::mem::replace(&mut self.around, next);
-        let (then, now) = (&before.heard, &self.around.heard);
+        let (old, now) = (&before.heard, &self.around.heard);
         let calendar_changed = !self.around.has_calendar_of(&before);
-        let changed = (&then.away ^ &now.away) | (&then.silent ^ &now.silent) | (&then.unjoined ^ &now.unjoined);
+        let changed = (&old.away ^ &now.away) | (&old.silent ^ &now.silent) | (&old.unjoined ^ &now.unjoined);
         let is_affected = |bundle: &Bundle| {
             let Some(rollout) = &bundle.rollout else { return false };
             calendar_changed && self.around.has_turned(&before, &rollout.policy)
-                || then.is_impaired != now.is_impaired
+                || old.is_impaired != now.is_impaired
                 // A cluster without a goal still matters: it may be deferred, be in the middle of a removal, or go
                 // offline because of one.
                 || !changed.is_disjoint(&rollout.aside.0)

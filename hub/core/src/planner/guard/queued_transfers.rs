@@ -1,6 +1,6 @@
 //! Detects transfers between two bundles while one of them has its new goal queued behind a rollout.
 //!
-//! [`super::RemovalCalculator`] sees only active goals. By those, the previous owner would delete an object that the
+//! [`super::RemovalCache`] sees only active goals. By those, the previous owner would delete an object that the
 //! new owner is about to get, or the new owner would fail on an object that is still owned. So the bundle whose goal is
 //! active waits until the other's is too.
 

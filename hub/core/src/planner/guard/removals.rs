@@ -57,15 +57,15 @@ impl Loss {
     pub fn handing(
         before: &Identities,
         after: Option<&Identities>,
-        handed: BTreeMap<String, Vec<Identity>>,
-        waits: BTreeSet<String>,
+        transferred: BTreeMap<String, Vec<Identity>>,
+        pending_owners: BTreeSet<String>,
     ) -> Self {
         let none = BTreeMap::new();
         let named = after.map_or(&none, |after| &after.objects);
         let orphans = after.is_none() && before.orphans;
         let stems: BTreeSet<(&GroupKind, &str, &str)> =
             named.keys().filter_map(|id| Some((&id.kind, &*id.namespace, stem(id)?))).collect();
-        let moved_out: BTreeSet<&Identity> = handed.values().flatten().collect();
+        let moved_out: BTreeSet<&Identity> = transferred.values().flatten().collect();
         let mut removals = Self { before: before.objects.len() as u64, orphans, ..Self::default() };
         for (id, prune) in before.objects.iter().filter(|(id, _)| !named.contains_key(id) && !moved_out.contains(id)) {
             if orphans || *prune == Prune::Keep {
@@ -77,11 +77,11 @@ impl Loss {
             removals.counted += u64::from(!has_successor);
             removals.objects.push(id.clone());
         }
-        let stays = !removals.kept.is_empty() || !handed.is_empty();
-        removals.empties = named.is_empty() && !stays && !before.objects.is_empty();
+        let has_survivors = !removals.kept.is_empty() || !transferred.is_empty();
+        removals.empties = named.is_empty() && !has_survivors && !before.objects.is_empty();
         removals.is_last_workload =
             !named.is_empty() && removals.objects.iter().any(is_workload) && !named.keys().any(is_workload);
-        Self { handed, waits, ..removals }
+        Self { handed: transferred, waits: pending_owners, ..removals }
     }
 
     /// The permit for exactly these deletions.
@@ -215,8 +215,8 @@ mod tests {
 
     #[test]
     fn transferred_objects_are_not_deleted() {
-        let handed: BTreeMap<String, Vec<Identity>> = [("main/new".to_owned(), vec![config_map("a")])].into();
-        let removals = Loss::handing(&config_maps(&["a", "b"]), None, handed, BTreeSet::new());
+        let transferred: BTreeMap<String, Vec<Identity>> = [("main/new".to_owned(), vec![config_map("a")])].into();
+        let removals = Loss::handing(&config_maps(&["a", "b"]), None, transferred, BTreeSet::new());
         assert_eq!((removals.objects, removals.counted, removals.empties), (vec![config_map("b")], 1, false));
     }
 }

@@ -28,13 +28,13 @@ pub fn notes<'a>(
     };
     let mut found = Vec::new();
     let unmatched_wave = u32::try_from(policy.waves.len()).unwrap_or(u32::MAX);
-    if let Some((_, members)) = groups.iter().find(|(wave_group, _)| wave_group.wave == unmatched_wave) {
+    if let Some((_, members)) = groups.iter().find(|(group, _)| group.wave == unmatched_wave) {
         let message = format!("these clusters match no wave and are updated last, 25% at a time: {}", named(members));
         found.push(("spec.waves".to_owned(), message));
     }
     if let Amount::Percent(percent @ 1..) = policy.failure_budget {
         let zero_budget = groups.iter().filter(|(_, members)| policy.failure_budget.of(members.len()) == 0);
-        let zero_budget: Vec<String> = zero_budget.map(|(wave_group, _)| wave_label(policy, wave_group)).collect();
+        let zero_budget: Vec<String> = zero_budget.map(|(group, _)| wave_label(policy, group)).collect();
         if !zero_budget.is_empty() {
             let message = format!(
                 "failureBudget {percent}% rounds down to 0 clusters in {}, so a single failure there exceeds \
@@ -48,7 +48,7 @@ pub fn notes<'a>(
         let path = |field: &str| format!("spec.waves.{at}{field}");
         let name = wave_label(policy, &Place { wave: at, group: String::new() });
         let members: RoaringBitmap =
-            groups.iter().filter(|(wave_group, _)| wave_group.wave == at).flat_map(|(_, members)| members).collect();
+            groups.iter().filter(|(group, _)| group.wave == at).flat_map(|(_, members)| members).collect();
         if members.is_empty() {
             let message = format!(
                 "{name} is empty: its selector matches none of the bundle's clusters that earlier waves leave; check the \

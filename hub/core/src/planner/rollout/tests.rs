@@ -139,7 +139,7 @@ fn wave_starts_after_the_previous_soak() {
     let waits =
         Wait::Wave { place: place(1), at: Some(place(0)), soaks_until_millis: Some(11 * MINUTE), is_asked: false };
     assert_eq!(fixture.why(1), Some(waits));
-    assert_eq!(fixture.see(|sight| look(&fixture.rollout, sight)).again_at_millis, Some(11 * MINUTE));
+    assert_eq!(fixture.see(|inputs| look(&fixture.rollout, inputs)).again_at_millis, Some(11 * MINUTE));
     assert_eq!(fixture.after(9), NONE);
     assert_eq!(fixture.after(1), [1, 2]);
     fixture.are_well([1, 2]);
@@ -332,7 +332,7 @@ fn wave_of_offline_clusters_still_needs_approval() {
     fixture.after(0);
     fixture.are_well([0]);
     fixture.after(60);
-    assert_eq!(fixture.see(|sight| stand(&fixture.rollout, sight, &place(1))).0, Stand::Approval);
+    assert_eq!(fixture.see(|inputs| stand(&fixture.rollout, inputs, &place(1))).0, Stand::Approval);
     (fixture.silent, fixture.unjoined) = (RoaringBitmap::new(), RoaringBitmap::new());
     assert_eq!(fixture.after(1), NONE);
     (fixture.silent, fixture.unjoined) = ([1, 2].into_iter().collect(), [2].into_iter().collect());

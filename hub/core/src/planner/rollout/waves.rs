@@ -29,8 +29,8 @@ pub type Waves = BTreeMap<u32, RoaringBitmap>;
 #[must_use]
 pub fn by_wave(groups: &Places) -> Waves {
     let mut waves = Waves::new();
-    for (wave_group, members) in groups {
-        *waves.entry(wave_group.wave).or_default() |= members;
+    for (group, members) in groups {
+        *waves.entry(group.wave).or_default() |= members;
     }
     waves
 }

@@ -24,8 +24,8 @@ fn recovered(hub: &mut Hub, web: Pair, old: Pair) {
 }
 
 fn resume(hub: &mut Hub) {
-    let operator_request = Act { request: "go".into(), who: "ada".into(), why: String::new(), deed: Deed::ResumeHub };
-    assert!(hub.waiting.operate(operator_request));
+    let request = Act { request: "go".into(), who: "ada".into(), why: String::new(), deed: Deed::ResumeHub };
+    assert!(hub.waiting.operate(request));
     hub.run();
 }
 

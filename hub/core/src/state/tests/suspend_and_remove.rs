@@ -76,9 +76,9 @@ fn suspended_bundle_does_not_move_until_expiry() {
     assert_eq!((hub.assigned("web"), hub.assigned("db")), (Some(one), Some(two)));
     // Validation catches a plan that ignores the suspension.
     let moves = BundleMoves { bundle: "main/web".into(), clusters: Bits([0].into()), ..BundleMoves::default() };
-    let mut calculator = guard::Losses::new(&hub.fleet, &hub.facts);
-    let complaints = guard::lint(&Guard::default(), &mut calculator, &[moves]);
-    assert!(complaints.iter().any(|one| matches!(one, Complaint::Suspended { .. })), "{complaints:?}");
+    let mut cache = guard::Losses::new(&hub.fleet, &hub.facts);
+    let errors = guard::lint(&Guard::default(), &mut cache, &[moves]);
+    assert!(errors.iter().any(|one| matches!(one, Complaint::Suspended { .. })), "{errors:?}");
     let (now, mono) = (hub.now, 5_000);
     assert_eq!(hub.waiting.mind_clocks(&hub.fleet, now, mono), Some(HOUR));
     assert!(hub.waiting.is_empty());

@@ -83,7 +83,7 @@ impl<'a, F: Facts> Losses<'a, F> {
             return unadjusted;
         }
         let mut shared: BTreeMap<(Way, Vec<Take>), Known> = BTreeMap::new();
-        let handed = unadjusted.iter().filter_map(|(cluster, removals)| {
+        let transferred = unadjusted.iter().filter_map(|(cluster, removals)| {
             let takeovers = owners.of(*cluster);
             if takeovers.is_empty() || removals.objects.is_empty() && removals.kept.is_empty() {
                 return Some((*cluster, Arc::clone(removals)));
@@ -94,7 +94,7 @@ impl<'a, F: Facts> Losses<'a, F> {
                 .or_insert_with_key(|(transition, takeovers)| self.handing(*transition, takeovers, &owners, removals));
             Some((*cluster, known.clone()?))
         });
-        handed.collect()
+        transferred.collect()
     }
 
     /// The removals, ignoring other bundles.
@@ -157,7 +157,7 @@ impl<'a, F: Facts> Losses<'a, F> {
     /// The removals after transfers are subtracted; `None` while a body is missing.
     fn handing(&self, transition: Way, takeovers: &[Take], owners: &Takers<'_>, unadjusted: &Arc<Loss>) -> Known {
         let mut remaining: BTreeSet<&Identity> = unadjusted.objects.iter().chain(&unadjusted.kept).collect();
-        let (mut handed, mut waits) = (BTreeMap::new(), BTreeSet::new());
+        let (mut transferred, mut pending) = (BTreeMap::new(), BTreeSet::new());
         for (at, goal, assigned) in takeovers {
             let Some((name, _, all)) = owners.0.get(*at) else { continue };
             // A goal whose body is missing could declare any object.
@@ -170,16 +170,16 @@ impl<'a, F: Facts> Losses<'a, F> {
             if *assigned != Some(*goal) {
                 let named = self.identities(*assigned)?;
                 if !moved_out.iter().all(|id| named.objects.contains_key(id)) {
-                    waits.insert((*name).to_owned());
+                    pending.insert((*name).to_owned());
                 }
             }
-            handed.insert((*name).to_owned(), moved_out);
+            transferred.insert((*name).to_owned(), moved_out);
         }
-        if handed.is_empty() {
+        if transferred.is_empty() {
             return Some(Arc::clone(unadjusted));
         }
         let (before, after) = (self.identities(transition.0)?, self.identities(transition.1)?);
-        Some(Arc::new(Loss::handing(&before, transition.1.map(|_| &*after), handed, waits)))
+        Some(Arc::new(Loss::handing(&before, transition.1.map(|_| &*after), transferred, pending)))
     }
 }
 
