@@ -44,7 +44,6 @@ pub struct Site {
     pub fails: bool,
 }
 
-/// The new goal and rollout policy of one bundle.
 #[derive(Clone, Debug)]
 pub struct Change {
     pub policy: Arc<RolloutPolicySpec>,
@@ -164,7 +163,6 @@ impl Stage {
         Ok(simulation)
     }
 
-    /// Creates the source and enrolls the clusters.
     fn people(&mut self) -> Result<(), Refused> {
         self.waiting.push(Command::Source {
             source: SOURCE.into(),

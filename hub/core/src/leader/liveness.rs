@@ -20,7 +20,6 @@ pub enum Contact {
     Here,
     /// Disconnected this many milliseconds ago; `None` if the time is unknown.
     Lost(Option<u64>),
-    /// The cluster never enrolled.
     Never,
 }
 

@@ -16,7 +16,6 @@ pub(super) struct Standing {
     pub(super) undeclared: RoaringBitmap,
     /// Clusters that have not resynchronized since a hub recovery.
     pub(super) uncounted: RoaringBitmap,
-    /// Clusters that are being removed.
     pub(super) leaving: RoaringBitmap,
     /// Clusters by the newest apply rules that their spokes support.
     by_rules: BTreeMap<u32, RoaringBitmap>,

@@ -35,11 +35,8 @@ pub struct Survey {
 pub(super) struct Members {
     goal: OrdMap<u32, u32>,
     assigned: OrdMap<u32, u32>,
-    /// Clusters that have a goal.
     pub(super) wanted: RoaringBitmap,
-    /// Clusters that have an assignment.
     pub(super) given: RoaringBitmap,
-    /// Clusters that are not assigned their goal.
     pub(super) off: RoaringBitmap,
     /// Off-goal clusters whose move removes objects from the bundle, transfers included.
     pub(super) losing: RoaringBitmap,

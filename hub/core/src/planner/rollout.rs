@@ -24,7 +24,6 @@ use crate::state::rollout::{Place, Rollout, Said, State, Step};
 pub struct Sight<'a> {
     /// The members of each group, by current labels.
     pub places: &'a Places,
-    /// Clusters that are not assigned their goal.
     pub off: &'a RoaringBitmap,
     /// Off-goal clusters that are held by the guard or wait for another bundle's move. Their wave waits for them.
     pub held: &'a RoaringBitmap,
@@ -362,11 +361,9 @@ fn behind() -> Wave {
     Wave { max_concurrent: Amount::Percent(25), ..Wave::default() }
 }
 
-/// The progress of one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stand {
     Later,
-    /// Waiting for approval.
     Approval,
     /// Some members are not updated or not healthy yet.
     UnderWay,
@@ -435,7 +432,6 @@ pub enum Wait {
         /// Index in the policy.
         wave: u32,
     },
-    /// The cluster's maintenance window is closed.
     Window,
     Offline,
     Skipped,

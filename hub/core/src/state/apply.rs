@@ -17,11 +17,7 @@ use crate::state::command::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     Done,
-    /// The result of an operator request.
-    Operator {
-        request: String,
-        message: String,
-    },
+    Operator { request: String, message: String },
 }
 
 /// The reason why an entry was refused. A refused entry has no effect.
@@ -446,7 +442,6 @@ impl Fleet {
         }
     }
 
-    /// Resolves an interned pair number.
     #[must_use]
     pub fn pair_of(&self, number: Option<u32>) -> Option<Pair> {
         self.pairs.pair(number?)

@@ -306,7 +306,6 @@ impl Bundle {
         }
     }
 
-    /// Whether a cluster is assigned its goal.
     #[must_use]
     pub fn has_goal(&self, cluster: u32) -> bool {
         self.goal.get(&cluster) == self.assigned.get(&cluster)

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Cluster, Fleet, Refused, stored_text};
 
-/// A cluster removal in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Leaving {

@@ -18,7 +18,6 @@ mod operator;
 
 pub use operator::{Act, Deed, Order};
 
-/// The format that this version writes.
 pub const FORMAT: u8 = 1;
 
 /// Commands that take effect together or not at all.
@@ -34,7 +33,6 @@ pub struct Entry {
 
 #[derive(Debug, thiserror::Error)]
 pub enum BadEntry {
-    /// Written by a newer version.
     #[error("log entry has format {0}, but this version reads only up to format {FORMAT}; upgrade this replica")]
     Format(u8),
     #[error("cannot decode log entry: {0}")]
@@ -123,7 +121,6 @@ pub enum Command {
     Goal(GoalPart),
     /// Commits the staged parts.
     Publish(Publish),
-    /// Adds a join token.
     Token(Token),
     /// A cluster enrolls with a token, or repeats its enrollment with the same key.
     Enrol {
@@ -166,7 +163,6 @@ pub enum Command {
     Left {
         cluster: String,
     },
-    /// A new hub replica joins with a token.
     JoinReplica {
         token: String,
         replica: u64,
@@ -194,7 +190,6 @@ impl Command {
     }
 }
 
-/// An expired suspension.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Lapsed {
@@ -275,7 +270,6 @@ pub struct BundleHead {
     pub policy: Option<Arc<RolloutPolicySpec>>,
 }
 
-/// The stored form of a join token.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Token {
@@ -286,7 +280,6 @@ pub struct Token {
     pub names: Vec<String>,
     /// Labels given to clusters that join with this token.
     pub labels: BTreeMap<String, String>,
-    /// The maximum number of clusters that may join.
     pub uses: u32,
     pub expires_unix_millis: u64,
 }
@@ -334,7 +327,6 @@ pub struct Counted {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Observations {
-    /// Full bundle names.
     pub bundles: Vec<String>,
     pub items: Vec<Observation>,
 }

@@ -29,7 +29,6 @@ pub struct Release {
     pub at_unix_millis: u64,
 }
 
-/// The record of a rollout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Past {

@@ -45,7 +45,6 @@ impl Interner {
         self.next.saturating_sub(self.swept_at) > 1_000 + live / 2
     }
 
-    /// Drops every pair whose number is not in `used`.
     pub fn sweep(&mut self, used: &BTreeSet<u32>) {
         let kept = self.by_number.iter().filter(|(number, _)| used.contains(number));
         self.by_number = kept.map(|(number, pair)| (*number, *pair)).collect();

@@ -57,7 +57,6 @@ pub use suspend::{Suspension, Suspensions};
 
 use crate::state::command::{Gap, GoalPart, HeadsPart, Pair, Quarantine, Token};
 
-/// The format that this version writes.
 pub const FORMAT: u8 = 1;
 /// The highest behaviour level of [`Fleet::apply`] that this version supports.
 pub const LEVEL: u32 = 4;
@@ -91,7 +90,6 @@ pub struct Fleet {
     pub trusts_silence_until: u64,
     pub sources: OrdMap<String, Source>,
     pub clusters: OrdMap<String, Cluster>,
-    /// Names of clusters by number.
     pub names: OrdMap<u32, String>,
     /// Cluster numbers are never reused.
     pub next_number: u32,
@@ -104,7 +102,6 @@ pub struct Fleet {
     pub renderings: OrdMap<Digest, Digest>,
     /// The parts of a publish in progress.
     pub staged: Option<Staged>,
-    /// Join tokens by id.
     pub tokens: OrdMap<String, TokenState>,
     /// Results of operator requests, by request id.
     pub requests: OrdMap<String, Request>,
@@ -124,7 +121,6 @@ pub struct Fleet {
     pub lost: OrdMap<Pair, Option<Digest>>,
 }
 
-/// A Git repository and the ref to follow.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Source {
@@ -146,7 +142,6 @@ pub struct Source {
     pub published_in: u64,
 }
 
-/// An accepted commit.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Head {
@@ -221,7 +216,6 @@ pub struct SessionId {
 }
 
 impl Cluster {
-    /// The latest session.
     #[must_use]
     pub fn session_id(&self) -> SessionId {
         SessionId { incarnation: self.incarnation, number: self.session }
@@ -263,7 +257,6 @@ pub struct Staged {
     pub heads: Vector<Arc<HeadsPart>>,
 }
 
-/// A join token and its usage.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TokenState {
@@ -274,7 +267,6 @@ pub struct TokenState {
     pub used: OrdSet<String>,
 }
 
-/// The stored result of an operator request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Request {
@@ -282,7 +274,6 @@ pub struct Request {
     pub answer: String,
 }
 
-/// One line of the audit log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Audit {
@@ -295,7 +286,6 @@ pub struct Audit {
 
 #[derive(Debug, thiserror::Error)]
 pub enum BadFleet {
-    /// Written by a newer version.
     #[error("snapshot has format {0}, but this version reads only up to format {FORMAT}; upgrade this replica")]
     Format(u8),
     #[error(

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Fleet, Refused, stored_text};
 
-/// A single-use token.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReplicaToken {

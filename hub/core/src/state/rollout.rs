@@ -127,7 +127,6 @@ pub enum Step {
     Members(Bits),
     /// These updated clusters became unhealthy or went offline.
     Late(Bits),
-    /// These updated clusters became healthy.
     Well(Bits),
     /// These clusters wait for a dependency.
     Waits(Bits),
@@ -140,7 +139,6 @@ pub enum Step {
     Heard(Bits),
     /// This group exceeded its failure budget.
     Stop(Place),
-    /// All waves are done.
     End,
 }
 

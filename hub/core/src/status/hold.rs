@@ -59,19 +59,15 @@ pub enum HoldKind {
     /// An object belongs to another bundle or to none, or is waiting to be transferred.
     Owner,
     Suspended,
-    /// The cluster is being removed.
     Leaving,
     /// The bundle has an error in Git.
     Defect,
-    /// The hub was recovered from an older state.
     Recovery,
     /// The cluster's wave has not started.
     Wave,
     /// The wave's concurrency limit is reached.
     Slot,
-    /// The cluster's wave needs an approval.
     Approval,
-    /// The maintenance window is closed.
     Window,
     /// An operator excluded the cluster from the rollout.
     Skipped,
@@ -81,7 +77,6 @@ pub enum HoldKind {
     Aborted,
     /// The hub itself may be the cause of disconnections.
     Impaired,
-    /// An operator pinned an older release.
     Pinned,
 }
 
@@ -133,7 +128,6 @@ pub(super) fn hold(kind: HoldKind, since: Option<u64>, message: impl Into<String
     }
 }
 
-/// The hold on a whole cluster, if any.
 pub(super) fn of_cluster(cluster: &Cluster, connection: Option<&Connection>) -> Option<Hold> {
     if cluster.revoked {
         return Some(hold(
@@ -198,7 +192,6 @@ fn of_leaving(leaving: &Leaving, connection: Option<&Connection>) -> Hold {
     hold(HoldKind::Leaving, Some(leaving.since_unix_millis), format!("{progress}{next_step}"))
 }
 
-/// The hold on one bundle in one cluster, if any.
 pub(super) fn of_bundle(
     fleet: &Fleet,
     replica: &impl Memory,
@@ -250,7 +243,6 @@ fn of_old_spoke(fleet: &Fleet, replica: &impl Memory, target: &ClusterBundle<'_>
     Some(hold(HoldKind::SpokeTooOld, None, message))
 }
 
-/// The hold caused by a hub recovery.
 fn of_recovery(fleet: &Fleet, target: &ClusterBundle<'_>, view: &BundleView) -> Option<Hold> {
     if view.is_at_goal && !target.bundle.stale {
         return None;

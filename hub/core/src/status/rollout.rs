@@ -18,13 +18,11 @@ const NAMED_MAX: usize = 20;
 pub struct RolloutView {
     pub bundle: String,
     pub rollout: Arc<Rollout>,
-    /// The number of clusters in the rollout.
     pub clusters: u64,
     /// The number of clusters that are Applied and Healthy on the goal.
     pub well: u64,
     /// One item per group, in rollout order.
     pub waves: Vec<WaveView>,
-    /// Whether a newer goal is queued.
     pub has_next: bool,
     pub pinned: Option<(Digest, Said)>,
     /// Whether the hub itself may be the cause of disconnections.
@@ -59,7 +57,6 @@ pub struct WaveView {
     pub began_unix_millis: u64,
     pub approved: Option<Said>,
     pub troubles: Vec<Trouble>,
-    /// The number of problem clusters that are not listed.
     pub troubles_more: u64,
 }
 

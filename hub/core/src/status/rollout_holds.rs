@@ -55,7 +55,6 @@ impl<'a> Turns<'a> {
         Rc::clone(known.or_insert_with(|| Rc::new(planner::places(self.fleet, bundle, &rollout.policy))))
     }
 
-    /// The bundle's clusters whose maintenance window is closed.
     fn shut(&self, name: &str, rollout: &Rollout, groups: &Places) -> Rc<RoaringBitmap> {
         let mut all = self.shut.borrow_mut();
         let known = all.entry(name.to_owned());

@@ -15,7 +15,6 @@ pub struct BundleSummary {
     pub commit: String,
     /// The bundle's folder in its source.
     pub path: String,
-    /// The number of target clusters.
     pub clusters: u64,
     /// Target clusters that are assigned their goal.
     pub current: u64,

@@ -26,7 +26,6 @@ pub struct Admitted {
 }
 
 impl Admitted {
-    /// The command that records the session.
     #[must_use]
     pub fn attach(&self, fleet: &Fleet, cluster: &str, hello: &Hello) -> Command {
         Command::Attach {
@@ -132,7 +131,6 @@ pub fn admit(
     }
 }
 
-/// The refusal that a quarantined spoke receives.
 #[must_use]
 pub fn refusal(reason: Quarantine) -> Refusal {
     match reason {

@@ -15,7 +15,6 @@ use crate::state::command::{Counted, Pair, Recounted};
 const BUNDLES_PER_COMMAND: usize = 100;
 const _: () = assert!(BUNDLES_PER_COMMAND * 512 < limits::ENTRY_BYTES_MAX);
 
-/// Read access to the body store.
 pub trait Bodies {
     fn variables(&self, digest: &Digest) -> Option<Arc<Variables>>;
     /// Whether a variant and all its objects are stored.
@@ -24,7 +23,6 @@ pub trait Bodies {
     fn told(&self, digest: &Digest) -> Option<Arc<Identities>>;
 }
 
-/// The spoke that is resynchronizing.
 #[derive(Clone, Copy, Debug)]
 pub struct Spoke<'a> {
     pub cluster: &'a str,

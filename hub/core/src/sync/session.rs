@@ -37,7 +37,6 @@ impl Target {
         Some(Self { fence: fleet.fence(known), entries, claimed })
     }
 
-    /// The root digest of the assignments.
     #[must_use]
     pub fn root(&self) -> Digest {
         assign::root(&self.entries.iter().map(|(name, one)| (name.clone(), one.digest())).collect())
@@ -55,7 +54,6 @@ impl Variants for Shelf {
     }
 }
 
-/// A message to send to the spoke.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Item {
     /// The reply to a Hello.

@@ -25,7 +25,6 @@ pub type Places = BTreeMap<Place, RoaringBitmap>;
 /// The clusters of each non-empty wave, by wave index.
 pub type Waves = BTreeMap<u32, RoaringBitmap>;
 
-/// Merges the groups of each wave.
 #[must_use]
 pub fn by_wave(groups: &Places) -> Waves {
     let mut waves = Waves::new();

@@ -20,16 +20,13 @@ pub struct Act {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Deed {
-    /// Creates a join token.
     CreateToken(Token),
-    /// Creates a join token for a hub replica.
     CreateReplicaToken {
         id: String,
         /// SHA-256 of the secret.
         secret: Digest,
         expires_unix_millis: u64,
     },
-    /// Records the removal of a hub replica.
     RemoveReplica(u64),
     /// Drops a cluster's record immediately. Its objects stay, with their owner labels.
     RemoveCluster(String),
@@ -58,17 +55,18 @@ pub enum Deed {
     },
     /// Lets a different cluster enroll under this name.
     ReplaceCluster(String),
-    /// Revokes a cluster's certificates.
     RevokeCluster(String),
     /// Accepts a commit that does not descend from the source's accepted head.
-    ApproveRewind { source: String, commit: String },
+    ApproveRewind {
+        source: String,
+        commit: String,
+    },
     Rollout {
         bundle: String,
         /// Digest of the goal that the operator reviewed. The action is refused for any other.
         goal: Digest,
         order: Order,
     },
-    /// Approves the deletions that the guard holds.
     ApproveDeletions {
         bundle: String,
         /// The [`held_digest`](crate::state::held_digest) of the deletions that the operator reviewed.
