@@ -1,0 +1,135 @@
+//! Assigns the last proven release to clusters that are still waiting for their wave, if they are new or missed that
+//! release.
+//!
+//! A fallback move deletes nothing that the guard counts and takes no objects from other bundles. If it would, the
+//! cluster waits for the goal instead.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::{Digest, Permit, limits};
+use roaring::RoaringBitmap;
+
+use super::bundle_plan::Draft;
+use super::inputs::Around;
+use super::rollout;
+use crate::planner::guard::{self, Facts};
+use crate::source::catalog::Guard;
+use crate::state::Fleet;
+use crate::state::command::{Bits, Pair};
+use crate::state::rollout::{Rollout, State};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Meanwhile {
+    /// The clusters that get each pair.
+    pub(super) joins: Vec<(Pair, Bits)>,
+    /// As in [`crate::state::command::BundleMoves`].
+    pub(super) permits: Vec<(u32, Permit, u64)>,
+}
+
+/// Plans the fallback moves of a bundle. The clusters in `start` get the goal itself.
+pub(super) fn meanwhile(
+    fleet: &Fleet,
+    (facts, hub): (&impl Facts, &Guard),
+    inputs: &Around,
+    plan: &Draft<'_>,
+    start: &RoaringBitmap,
+) -> Meanwhile {
+    let bundle = plan.bundle;
+    let is_unfinished = |one: &&Rollout| one.is_under_way() && !one.is_back || matches!(one.state, State::Aborted(_));
+    let Some(rollout) = bundle.rollout.as_deref().filter(is_unfinished) else { return Meanwhile::default() };
+    if bundle.proved.is_empty() {
+        return Meanwhile::default();
+    }
+    let mut waiting = &plan.open - &plan.held;
+    waiting -= &plan.late;
+    waiting -= start;
+    waiting -= &inputs.heard.away;
+    let mut assignments: BTreeMap<Pair, RoaringBitmap> = BTreeMap::new();
+    let mut permits = Vec::new();
+    let new = newcomers(fleet, plan, &waiting).into_iter();
+    for (cluster, pair) in new.filter(|(cluster, pair)| can_run(fleet, facts, *cluster, pair)) {
+        assignments.entry(pair).or_default().insert(cluster);
+    }
+    for (cluster, pair, permit) in returned(fleet, (facts, hub), inputs, plan, rollout, waiting) {
+        assignments.entry(pair).or_default().insert(cluster);
+        permits.extend((permit != Permit::default()).then_some((cluster, permit, 0)));
+    }
+    Meanwhile { joins: assignments.into_iter().map(|(pair, clusters)| (pair, Bits(clusters))).collect(), permits }
+}
+
+fn can_run(fleet: &Fleet, facts: &impl Facts, cluster: u32, pair: &Pair) -> bool {
+    facts.fits(pair) && guard::unsupported_rules(fleet, facts, cluster, &pair.variant).is_none()
+}
+
+/// Fallbacks for clusters that do not have the bundle yet. Each gets the proven variant of the clusters that share its
+/// goal variant.
+fn newcomers(fleet: &Fleet, plan: &Draft<'_>, waiting: &RoaringBitmap) -> Vec<(u32, Pair)> {
+    let bundle = plan.bundle;
+    let new = waiting - &plan.members.given - &bundle.removing.0;
+    if new.is_empty() {
+        return Vec::new();
+    }
+    let proven = bundle.proved.iter().filter_map(|(cluster, pair)| {
+        let now = fleet.goal(bundle, *cluster)?;
+        Some((now.variant, fleet.pair_of(Some(*pair))?.variant))
+    });
+    let proven: BTreeMap<Digest, Digest> = proven.collect();
+    let pair = |cluster: u32| {
+        let goal = fleet.goal(bundle, cluster)?;
+        Some((cluster, Pair { variant: *proven.get(&goal.variant)?, ..goal }))
+    };
+    new.into_iter().filter_map(pair).take(limits::JOINS_PER_ENTRY_MAX).collect()
+}
+
+/// Fallbacks for clusters that were offline during the last completed rollout and have reconnected.
+fn returned(
+    fleet: &Fleet,
+    (facts, hub): (&impl Facts, &Guard),
+    inputs: &Around,
+    plan: &Draft<'_>,
+    rollout: &Rollout,
+    waiting: RoaringBitmap,
+) -> Vec<(u32, Pair, Permit)> {
+    let bundle = plan.bundle;
+    let reconnected = waiting & (&bundle.missed.0 - &rollout.skipped.0);
+    if reconnected.is_empty() {
+        return Vec::new();
+    }
+    let groups = plan.members.places();
+    let reconnected = reconnected - inputs.shut(&rollout.policy, groups);
+    let mut eligible = Vec::new();
+    for (group, members) in groups {
+        // These clusters are about to get the goal.
+        let is_current = rollout.at.as_ref() == Some(group) && rollout.state == State::Running;
+        if is_current && !rollout.waits_for_word(group) {
+            continue;
+        }
+        // A connected cluster that has not reported on its assignment occupies a slot.
+        let is_busy = |cluster: &u32| bundle.unseen.contains_key(cluster) && !inputs.heard.away.contains(*cluster);
+        let busy = members.iter().filter(is_busy).count() as u64;
+        let free = rollout::slots(&rollout.policy, group, members.len()).saturating_sub(busy);
+        eligible.extend((members & &reconnected).iter().take(usize::try_from(free).unwrap_or(usize::MAX)));
+    }
+    eligible.truncate(limits::JOINS_PER_ENTRY_MAX);
+    let with_proven = guard::as_proved(bundle, eligible.iter().copied());
+    let all_removals = guard::Losses::new(fleet, facts).of(plan.name, &with_proven, eligible);
+    let harmless = all_removals.into_iter().filter(|(_, removals)| guard::is_harmless(removals, [hub, &bundle.guard]));
+    let moves = harmless.filter_map(|(cluster, removals)| {
+        let pair =
+            fleet.pair_of(bundle.proved.get(&cluster).copied()).filter(|pair| can_run(fleet, facts, cluster, pair))?;
+        let is_free = !takes_from_others(fleet, facts, plan.name, cluster, &pair);
+        is_free.then(|| (cluster, pair, removals.permit(hub)))
+    });
+    moves.collect()
+}
+
+/// Whether another bundle owns some of the pair's objects in a cluster. It releases them only with its own goal.
+fn takes_from_others(fleet: &Fleet, facts: &impl Facts, name: &str, cluster: u32, pair: &Pair) -> bool {
+    let Some(named) = facts.identities(pair) else { return true };
+    let named: BTreeSet<_> = named.objects.keys().filter(|one| !one.kind.is_shared()).collect();
+    let others = fleet.bundles.iter().filter(|(other, _)| *other != name);
+    others.filter_map(|(_, other)| fleet.assigned(other, cluster)).any(|pair| {
+        let theirs = facts.identities(&pair);
+        theirs.is_none_or(|theirs| theirs.objects.keys().any(|one| named.contains(one)))
+    })
+}

@@ -1,0 +1,82 @@
+//! Detects deletions that may really be transfers between two bundles.
+//!
+//! If the new owner is known, the previous owner just waits for it. In the cases here it is unknown, or the wait would
+//! never end, so the guard holds even a single deletion until the question is resolved or an operator approves.
+//!
+//! A defect in one bundle can therefore hold deletions in others of its source. Never deleting on partial input matters
+//! more than isolating defects.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto_model::Identity;
+use roaring::RoaringBitmap;
+
+use super::{Facts, Loss, identities, is_approved};
+use crate::state::command::{Gap, Pair};
+use crate::state::{Bundle, Fleet};
+
+/// The reason why an object that would be deleted may still be wanted.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Doubt<'a> {
+    /// Part of the source's head is not rendered and may declare the object.
+    Unrendered(&'a Gap),
+    /// The bundle's own queued goal declares the object, for example because a transfer was reverted.
+    WantedAgain(&'a Identity),
+    /// The bundle is rolling back to before it took the object over, and Git still declares the object.
+    TakenOver(&'a Identity),
+    /// The bundle is rolling back, and the queued goal of this other bundle declares the object.
+    WantedOf(&'a Identity, &'a str),
+}
+
+/// Clusters whose move may delete a transferred object and has not been approved.
+pub(crate) fn doubted(
+    fleet: &Fleet,
+    facts: &impl Facts,
+    (name, bundle): (&str, &Bundle),
+    all_removals: &BTreeMap<u32, Arc<Loss>>,
+) -> RoaringBitmap {
+    let unapproved = all_removals.iter().filter(|(cluster, _)| !is_approved(bundle, **cluster));
+    let found =
+        unapproved.filter(|(cluster, removals)| doubt(fleet, facts, (name, bundle), **cluster, removals).is_some());
+    found.map(|(cluster, _)| *cluster).collect()
+}
+
+pub(crate) fn doubt<'a>(
+    fleet: &'a Fleet,
+    facts: &impl Facts,
+    (name, bundle): (&str, &Bundle),
+    cluster: u32,
+    removals: &'a Loss,
+) -> Option<Doubt<'a>> {
+    if removals.counted == 0 {
+        return None;
+    }
+    // A pair whose body is missing could declare any object.
+    let named_by = |pair: Option<Pair>| {
+        let all = pair.map_or_else(|| Some(Arc::default()), |pair| identities(fleet, facts, &pair));
+        move |one: &&Identity| all.as_ref().is_none_or(|all| all.objects.contains_key(one))
+    };
+    let queued_pair = |of: &Bundle| fleet.pair_of(of.next.as_ref()?.goal.get(&cluster).copied());
+    let (wanted, dropped): (Vec<&Identity>, Vec<_>) = removals.objects.iter().partition(named_by(queued_pair(bundle)));
+    if let Some(gap) = gap_of(fleet, name).filter(|gap| gap.clusters.contains(cluster) && !dropped.is_empty()) {
+        return Some(Doubt::Unrendered(gap));
+    }
+    if !bundle.goes_back() {
+        return wanted.into_iter().next().map(Doubt::WantedAgain);
+    }
+    let variables = fleet.assigned(bundle, cluster)?.variables;
+    let taken = |variant| wanted.iter().copied().find(named_by(Some(Pair { variant, variables })));
+    bundle.took_over_with(cluster).find_map(taken).map(Doubt::TakenOver).or_else(|| {
+        let mut others = fleet.bundles.iter().filter(|(other, one)| one.next.is_some() && *other != name);
+        others.find_map(|(other, one)| {
+            Some(Doubt::WantedOf(removals.objects.iter().find(named_by(queued_pair(one)))?, other))
+        })
+    })
+}
+
+/// Only the bundle's own source counts: a commit never spans two sources, and one team's defect must not hold another
+/// team's bundles.
+fn gap_of<'a>(fleet: &'a Fleet, bundle: &str) -> Option<&'a Gap> {
+    fleet.sources.get(bundle.split('/').next()?)?.head.as_ref()?.gap.as_ref()
+}

@@ -1,0 +1,205 @@
+//! Computes removals for many clusters at once, including transfers between bundles.
+//!
+//! An object that another bundle's goal declares in the same cluster is transferred, not deleted. For each cluster,
+//! only bundles whose goals declare a removed object are examined.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use proto_model::Identity;
+
+use super::{Facts, Identities, Loss, identities};
+use crate::state::{Bundle, Fleet};
+
+/// Caches removals for one state of the fleet. Most bundles declare the same objects everywhere, so clusters share
+/// results.
+pub struct Losses<'a, F> {
+    fleet: &'a Fleet,
+    facts: &'a F,
+    by_pairs: BTreeMap<Way, Known>,
+    by_sets: BTreeMap<(usize, usize), Between>,
+    /// The distinct goal pairs of each bundle, computed when the first removal is found.
+    goals: Option<Vec<(&'a str, &'a Bundle, BTreeSet<u32>)>>,
+}
+
+/// (assigned pair, goal pair).
+type Way = (Option<u32>, Option<u32>);
+/// `None` while a body is missing.
+type Known = Option<Arc<Loss>>;
+/// Two object lists and the removals between them.
+type Between = (Arc<Identities>, Arc<Identities>, Arc<Loss>);
+/// The objects that another bundle's goal takes over; `None` while its body is missing.
+type Taken = Option<BTreeSet<Identity>>;
+
+/// A new owner's index in [`NewOwners`], with its goal and its assignment in one cluster.
+type Take = (usize, u32, Option<u32>);
+
+/// Bundles whose goals declare some of the removed objects.
+struct Takers<'a>(Vec<(&'a str, &'a Bundle, BTreeMap<u32, Taken>)>);
+
+impl<'a, F: Facts> Losses<'a, F> {
+    pub fn fleet(&self) -> &'a Fleet {
+        self.fleet
+    }
+
+    pub fn facts(&self) -> &'a F {
+        self.facts
+    }
+
+    /// Whether moving to the goal removes any object from the bundle, transfers included; `None` while a body is
+    /// missing.
+    pub fn takes_away(&mut self, bundle: &Bundle, cluster: u32) -> Option<bool> {
+        let transition = (bundle.assigned.get(&cluster).copied(), bundle.goal.get(&cluster).copied());
+        self.alone(transition).map(|removals| !removals.is_nothing())
+    }
+
+    pub fn new(fleet: &'a Fleet, facts: &'a F) -> Self {
+        Self { fleet, facts, by_pairs: BTreeMap::new(), by_sets: BTreeMap::new(), goals: None }
+    }
+
+    /// The removals in each cluster if it moved to the bundle's goal. Clusters with a missing body are omitted.
+    pub fn of(
+        &mut self,
+        name: &str,
+        bundle: &Bundle,
+        clusters: impl IntoIterator<Item = u32>,
+    ) -> BTreeMap<u32, Arc<Loss>> {
+        let transition = |cluster: &u32| (bundle.assigned.get(cluster).copied(), bundle.goal.get(cluster).copied());
+        let clusters = clusters.into_iter();
+        let unadjusted: BTreeMap<u32, Arc<Loss>> =
+            clusters.filter_map(|cluster| Some((cluster, self.alone(transition(&cluster))?))).collect();
+        // Many clusters usually share one result.
+        let distinct: BTreeMap<usize, &Loss> =
+            unadjusted.values().map(|removals| (Arc::as_ptr(removals) as usize, &**removals)).collect();
+        // Objects that would be orphaned can be taken over too.
+        let removed: BTreeSet<&Identity> =
+            distinct.values().flat_map(|removals| removals.objects.iter().chain(&removals.kept)).collect();
+        if removed.is_empty() {
+            return unadjusted;
+        }
+        let only = unadjusted.keys().next().filter(|_| unadjusted.len() == 1);
+        let owners = self.takers(name, &removed, only.copied());
+        if owners.0.is_empty() {
+            return unadjusted;
+        }
+        let mut shared: BTreeMap<(Way, Vec<Take>), Known> = BTreeMap::new();
+        let transferred = unadjusted.iter().filter_map(|(cluster, removals)| {
+            let takeovers = owners.of(*cluster);
+            if takeovers.is_empty() || removals.objects.is_empty() && removals.kept.is_empty() {
+                return Some((*cluster, Arc::clone(removals)));
+            }
+            let key = (transition(cluster), takeovers);
+            let known = shared
+                .entry(key)
+                .or_insert_with_key(|(transition, takeovers)| self.handing(*transition, takeovers, &owners, removals));
+            Some((*cluster, known.clone()?))
+        });
+        transferred.collect()
+    }
+
+    /// The removals, ignoring other bundles.
+    fn alone(&mut self, transition: Way) -> Known {
+        if let Some(known) = self.by_pairs.get(&transition) {
+            return known.clone();
+        }
+        let found = self.between(transition);
+        self.by_pairs.insert(transition, found.clone());
+        found
+    }
+
+    fn between(&mut self, (assigned, goal): Way) -> Known {
+        let (before, after) = (self.identities(assigned)?, self.identities(goal)?);
+        // The cache keeps the lists alive, so that their addresses remain unique. An empty goal differs from no goal.
+        let address = |set: &Arc<Identities>| Arc::as_ptr(set) as usize;
+        let key = (address(&before), goal.map_or(0, |_| address(&after)));
+        let made = || {
+            let removals = Arc::new(Loss::between(&before, goal.map(|_| &*after)));
+            (Arc::clone(&before), Arc::clone(&after), removals)
+        };
+        Some(Arc::clone(&self.by_sets.entry(key).or_insert_with(made).2))
+    }
+
+    fn identities(&self, number: Option<u32>) -> Option<Arc<Identities>> {
+        match number {
+            Some(_) => identities(self.fleet, self.facts, &self.fleet.pair_of(number)?),
+            None => Some(Arc::default()),
+        }
+    }
+
+    /// Other bundles whose goals declare any of the removed objects, in cluster `only` or in any cluster.
+    fn takers(&mut self, name: &str, removed: &BTreeSet<&Identity>, only: Option<u32>) -> Takers<'a> {
+        let bundles = self.fleet.bundles.iter().map(|(name, one)| (name.as_str(), &**one));
+        let in_one: Vec<_>;
+        let goals = match only {
+            Some(cluster) => {
+                let goal = |one: &Bundle| one.goal.get(&cluster).copied().into_iter().collect();
+                in_one = bundles.map(|(name, one)| (name, one, goal(one))).collect();
+                &in_one
+            }
+            None => &*self.goals.get_or_insert_with(|| {
+                bundles.map(|(name, one)| (name, one, one.goal.values().copied().collect())).collect()
+            }),
+        };
+        let fleet = self.fleet;
+        let others = goals.iter().filter(|(other, ..)| *other != name);
+        let owners = others.filter_map(|(other, bundle, pairs)| {
+            let taken = pairs.iter().filter_map(|pair| {
+                let named = fleet.pair_of(Some(*pair)).and_then(|pair| identities(fleet, self.facts, &pair));
+                let taken = named.map(|named| common(&named, removed));
+                taken.as_ref().is_none_or(|taken| !taken.is_empty()).then_some((*pair, taken))
+            });
+            let taken: BTreeMap<u32, Taken> = taken.collect();
+            (!taken.is_empty()).then_some((*other, *bundle, taken))
+        });
+        Takers(owners.collect())
+    }
+
+    /// The removals after transfers are subtracted; `None` while a body is missing.
+    fn handing(&self, transition: Way, takeovers: &[Take], owners: &Takers<'_>, unadjusted: &Arc<Loss>) -> Known {
+        let mut remaining: BTreeSet<&Identity> = unadjusted.objects.iter().chain(&unadjusted.kept).collect();
+        let (mut transferred, mut pending) = (BTreeMap::new(), BTreeSet::new());
+        for (at, goal, assigned) in takeovers {
+            let Some((name, _, all)) = owners.0.get(*at) else { continue };
+            // A goal whose body is missing could declare any object.
+            let taken = all.get(goal)?.as_ref()?;
+            // If several bundles declare an object, the first one gets it.
+            let moved_out: Vec<Identity> = taken.iter().filter(|id| remaining.remove(id)).cloned().collect();
+            if moved_out.is_empty() {
+                continue;
+            }
+            if *assigned != Some(*goal) {
+                let named = self.identities(*assigned)?;
+                if !moved_out.iter().all(|id| named.objects.contains_key(id)) {
+                    pending.insert((*name).to_owned());
+                }
+            }
+            transferred.insert((*name).to_owned(), moved_out);
+        }
+        if transferred.is_empty() {
+            return Some(Arc::clone(unadjusted));
+        }
+        let (before, after) = (self.identities(transition.0)?, self.identities(transition.1)?);
+        Some(Arc::new(Loss::handing(&before, transition.1.map(|_| &*after), transferred, pending)))
+    }
+}
+
+impl Takers<'_> {
+    /// The candidates whose goal in this cluster declares a removed object.
+    fn of(&self, cluster: u32) -> Vec<Take> {
+        let all = self.0.iter().enumerate();
+        let takeovers = all.filter_map(|(at, (_, bundle, taken))| {
+            let goal = bundle.goal.get(&cluster).filter(|goal| taken.contains_key(goal))?;
+            Some((at, *goal, bundle.assigned.get(&cluster).copied()))
+        });
+        takeovers.collect()
+    }
+}
+
+/// The intersection, in time proportional to the smaller set.
+fn common(named: &Identities, removed: &BTreeSet<&Identity>) -> BTreeSet<Identity> {
+    if named.objects.len() < removed.len() {
+        named.objects.keys().filter(|id| removed.contains(id)).cloned().collect()
+    } else {
+        removed.iter().filter(|id| named.objects.contains_key(**id)).map(|id| (*id).clone()).collect()
+    }
+}

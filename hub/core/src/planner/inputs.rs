@@ -1,0 +1,186 @@
+//! The planner's unreplicated inputs: spoke connectivity, the time and maintenance windows. Window schedules are
+//! evaluated at most once a minute.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+
+use super::rollout::{Places, Waves, by_wave};
+use crate::source::catalog::Catalog;
+use crate::source::catalog::spec::{RolloutPolicySpec, Wave, Window, Windows};
+use crate::source::window::{self, Gate};
+use crate::state::Fleet;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Around {
+    pub heard: Heard,
+    /// Clusters that are not listed may be updated at any time.
+    maintenance: Arc<Maintenance>,
+    minute: Option<u64>,
+    /// Fleet time.
+    pub now_millis: u64,
+    /// A cache derived from `maintenance` and `minute`. Evaluating a schedule costs more than all other work for a
+    /// report.
+    #[serde(skip)]
+    gates: Arc<OnceLock<Gates>>,
+}
+
+/// The leader's view of which spokes are connected.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Heard {
+    /// Clusters without a stream.
+    pub away: RoaringBitmap,
+    /// Disconnected for longer than the grace period, or never connected.
+    pub silent: RoaringBitmap,
+    /// The subset of `offline` that never enrolled.
+    #[serde(default)]
+    pub unjoined: RoaringBitmap,
+    /// Whether the hub itself may be the cause of the disconnections.
+    pub is_impaired: bool,
+}
+
+/// Maintenance windows, and the clusters that declare them.
+pub type Maintenance = Vec<(Vec<Window>, RoaringBitmap)>;
+
+/// The state of the clusters' own windows during one minute.
+#[derive(Debug, Default)]
+struct Gates {
+    /// One for each entry of [`Maintenance`].
+    each: Vec<Gate>,
+    clusters: Windowed,
+}
+
+/// Clusters that have maintenance windows, split into open and closed.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Windowed {
+    pub(super) open: RoaringBitmap,
+    pub(super) shut: RoaringBitmap,
+}
+
+impl Windowed {
+    fn add(&mut self, gate: Gate, clusters: &RoaringBitmap) {
+        match gate {
+            Gate::Open => self.open |= clusters,
+            Gate::Shut(_) => self.shut |= clusters,
+        }
+    }
+}
+
+impl Around {
+    /// The next sample. It reuses the window cache if the minute and the windows are unchanged.
+    pub(crate) fn next(&self, connectivity: Heard, maintenance: Arc<Maintenance>, minute: Option<u64>) -> Self {
+        let mut next = Self {
+            heard: connectivity,
+            maintenance,
+            minute,
+            now_millis: self.now_millis,
+            gates: Arc::clone(&self.gates),
+        };
+        if !next.has_calendar_of(self) {
+            next.gates = Arc::default();
+        }
+        next
+    }
+
+    /// Encodes the inputs for other replicas.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        // Serializing plain data to memory cannot fail.
+        let _ = ciborium::into_writer(self, &mut bytes);
+        bytes
+    }
+
+    /// `None` if the bytes cannot be decoded, for example because a newer version wrote them.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        ciborium::from_reader(bytes).ok()
+    }
+
+    /// Minutes since 1970. `None` if the replicas' clocks disagree; all windows then count as closed.
+    #[must_use]
+    pub fn minute(&self) -> Option<u64> {
+        self.minute
+    }
+
+    /// Whether both samples have the same minute and maintenance windows.
+    #[must_use]
+    pub fn has_calendar_of(&self, other: &Self) -> bool {
+        self.minute == other.minute && self.maintenance == other.maintenance
+    }
+
+    /// Whether a window that the policy uses has opened or closed since `before`.
+    pub(crate) fn has_turned(&self, before: &Self, policy: &RolloutPolicySpec) -> bool {
+        policy.waves.iter().filter_map(|wave| wave.windows.as_ref()).any(|windows| match windows {
+            Windows::Own(own) => (self.gate(own) == Gate::Open) != (before.gate(own) == Gate::Open),
+            Windows::Cluster => self.gates().clusters != before.gates().clusters,
+        })
+    }
+
+    fn gate(&self, windows: &[Window]) -> Gate {
+        self.minute.map_or(Gate::Shut(None), |minute| window::gate(windows, minute * 60_000))
+    }
+
+    fn gates(&self) -> &Gates {
+        self.gates.get_or_init(|| {
+            let mut gates = Gates::default();
+            for (windows, clusters) in &*self.maintenance {
+                let gate = self.gate(windows);
+                gates.each.push(gate);
+                gates.clusters.add(gate, clusters);
+            }
+            gates
+        })
+    }
+
+    /// Whether a wave may update a cluster now.
+    #[must_use]
+    pub fn gate_of(&self, wave: Option<&Wave>, cluster: u32) -> Gate {
+        match wave.and_then(|wave| wave.windows.as_ref()) {
+            None => Gate::Open,
+            Some(Windows::Own(windows)) => self.gate(windows),
+            Some(Windows::Cluster) => {
+                let mut all = self.maintenance.iter().zip(&self.gates().each);
+                all.find(|((_, clusters), _)| clusters.contains(cluster)).map_or(Gate::Open, |(_, gate)| *gate)
+            }
+        }
+    }
+
+    /// Clusters that their wave may not update now.
+    #[must_use]
+    pub fn shut(&self, policy: &RolloutPolicySpec, groups: &Places) -> RoaringBitmap {
+        self.windowed(policy, &by_wave(groups)).shut
+    }
+
+    /// The clusters whose wave uses windows.
+    pub(super) fn windowed(&self, policy: &RolloutPolicySpec, waves: &Waves) -> Windowed {
+        let mut found = Windowed::default();
+        for (number, wave) in (0..).zip(&policy.waves) {
+            let (Some(windows), Some(members)) = (&wave.windows, waves.get(&number)) else { continue };
+            match windows {
+                Windows::Own(windows) => found.add(self.gate(windows), members),
+                Windows::Cluster => {
+                    let Windowed { open, shut: window_closed } = &self.gates().clusters;
+                    found.open |= open & members;
+                    found.shut |= window_closed & members;
+                }
+            }
+        }
+        found
+    }
+}
+
+/// Collects the clusters' maintenance windows. If two sources declare windows for a cluster, the first wins.
+#[must_use]
+pub fn maintenance<'a>(fleet: &Fleet, catalogs: impl IntoIterator<Item = &'a Catalog>) -> Maintenance {
+    let (mut found, mut seen) = (BTreeMap::<&[Window], RoaringBitmap>::new(), RoaringBitmap::new());
+    for (name, item) in catalogs.into_iter().flat_map(|catalog| &catalog.clusters) {
+        let Some(known) = fleet.clusters.get(name).filter(|_| !item.spec.maintenance.is_empty()) else { continue };
+        if seen.insert(known.number) {
+            found.entry(&item.spec.maintenance).or_default().insert(known.number);
+        }
+    }
+    found.into_iter().map(|(windows, clusters)| (windows.to_vec(), clusters)).collect()
+}

@@ -1,0 +1,137 @@
+//! Removes clusters from the fleet: first their bundles are orphaned or deleted, then their record is dropped.
+//!
+//! **Invariant:** unless the operator passes `--now`, the record is dropped only after the spoke has durably stored
+//! that it has no bundles.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use proto_model::time;
+use serde::{Deserialize, Serialize};
+
+use super::{Cluster, Fleet, Refused, stored_text};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Leaving {
+    pub since_unix_millis: u64,
+    /// Whether objects are deleted, subject to the deletion guard. Otherwise they stay and lose their owner labels.
+    pub deletes_objects: bool,
+}
+
+impl Fleet {
+    /// Full names of the bundles that are assigned to a cluster or still being removed from it.
+    #[must_use]
+    pub fn bundles_in(&self, cluster: &Cluster) -> Vec<&str> {
+        let all = self.bundles.iter().filter(|(_, bundle)| bundle.is_in(cluster.number));
+        all.map(|(name, _)| &**name).collect()
+    }
+
+    fn may_go(&self, name: &str) -> Result<Cluster, Refused> {
+        let cluster = self.clusters.get(name).ok_or_else(|| Refused::unknown("cluster", name))?;
+        if cluster.declared.is_some() && !cluster.declaration_removed {
+            return Err(Refused::Because(format!(
+                "cluster {name} is declared in Git; remove its declaration first, then run this command again"
+            )));
+        }
+        Ok(cluster.clone())
+    }
+
+    /// Starts a cluster's removal. It gets no further assignments, and its objects are deleted or orphaned.
+    pub(super) fn leave(
+        &mut self,
+        name: &str,
+        deletes_objects: bool,
+        moved: &mut BTreeSet<u32>,
+    ) -> Result<String, Refused> {
+        let mut cluster = self.may_go(name)?;
+        if cluster.key.is_none() {
+            return self.remove_cluster(name);
+        }
+        self.can_be_told(name, &cluster)?;
+        let since_unix_millis = match &cluster.leaving {
+            Some(one) if one.deletes_objects == deletes_objects => {
+                return Ok(stored_text::cluster_already_leaving(name, one.since_unix_millis));
+            }
+            Some(one) if !one.deletes_objects => {
+                return Err(Refused::Because(format!(
+                    "cluster {name} is already being removed with its objects left in place; delete them \
+                         manually if needed"
+                )));
+            }
+            Some(one) => one.since_unix_millis,
+            None => self.at_unix_millis,
+        };
+        cluster.leaving = Some(Leaving { since_unix_millis, deletes_objects });
+        let (number, generation) = (cluster.number, cluster.generation + 1);
+        let count = self.bundles_in(&cluster).len();
+        self.clusters.insert(name.into(), cluster);
+        for (bundle, known) in self.bundles.clone() {
+            let mut next = (*known).clone();
+            next.unwant(number);
+            if !deletes_objects && next.is_in(number) {
+                next.release(number, generation);
+                moved.insert(number);
+            }
+            if next != *known {
+                self.bundles.insert(bundle.clone(), Arc::new(next));
+                self.tidy_bundle(&bundle);
+            }
+        }
+        Ok(stored_text::cluster_leaving(name, count, deletes_objects))
+    }
+
+    /// Checks that the spoke can receive the removal and is allowed to act on it.
+    fn can_be_told(&self, name: &str, cluster: &Cluster) -> Result<(), Refused> {
+        if cluster.revoked || cluster.quarantine.is_some() {
+            let reason = if cluster.revoked { "its certificates were revoked" } else { "its identity is quarantined" };
+            return Err(Refused::Because(format!(
+                "cannot tell the spoke of {name} to release its objects because {reason}; `drover cluster \
+                     remove {name} --now` removes the cluster immediately and leaves Drover's owner labels on \
+                     its objects"
+            )));
+        }
+        let Some((scope, one)) = self.suspensions.get(name).and_then(|all| all.iter().next()) else { return Ok(()) };
+        let bundle = if scope == proto_model::suspend::CLUSTER { String::new() } else { format!(" {scope}") };
+        Err(Refused::Because(format!(
+            "{name}{bundle} is suspended until {}; run `drover resume {name}{bundle}` first, or wait until then",
+            time::utc(one.until_unix_millis)
+        )))
+    }
+
+    /// Completes a removal once the spoke has no bundles left.
+    pub(super) fn left(&mut self, name: &str) -> Result<(), Refused> {
+        let cluster = self.clusters.get(name).ok_or_else(|| Refused::unknown("cluster", name))?;
+        if cluster.leaving.is_none() || !self.bundles_in(cluster).is_empty() {
+            return Err(Refused::Because(format!("cluster {name} is not being removed, or still has bundles")));
+        }
+        self.forget_cluster(&cluster.clone(), name);
+        self.note(stored_text::HUB, stored_text::cluster_left(name), "");
+        Ok(())
+    }
+
+    /// Drops the cluster's record immediately. Its objects stay, with their owner labels.
+    pub(super) fn remove_cluster(&mut self, name: &str) -> Result<String, Refused> {
+        let cluster = self.may_go(name)?;
+        self.forget_cluster(&cluster, name);
+        Ok(stored_text::cluster_removed(name))
+    }
+
+    fn forget_cluster(&mut self, cluster: &Cluster, name: &str) {
+        for (bundle, known) in self.bundles.clone() {
+            let mut next = (*known).clone();
+            next.forget(cluster.number);
+            if next != *known {
+                // This may have been the last cluster off the goal, which activates the new guard and starts a queued
+                // goal.
+                next.adopt_guard();
+                self.follow_up(&mut next);
+                self.bundles.insert(bundle, Arc::new(next));
+            }
+        }
+        self.next_incarnation = self.next_incarnation.max(cluster.incarnation + 1);
+        self.suspensions.remove(name);
+        self.clusters.remove(name);
+        self.names.remove(&cluster.number);
+    }
+}

@@ -1,0 +1,102 @@
+//! Operator requests, as stored in the log.
+
+use proto_model::Digest;
+use serde::{Deserialize, Serialize};
+
+use super::Token;
+
+/// An audited request from an operator.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Act {
+    /// The client's request id: a repetition returns the first result.
+    pub request: String,
+    /// The name in the operator's certificate.
+    pub who: String,
+    pub why: String,
+    pub deed: Deed,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub enum Deed {
+    CreateToken(Token),
+    CreateReplicaToken {
+        id: String,
+        /// SHA-256 of the secret.
+        secret: Digest,
+        expires_unix_millis: u64,
+    },
+    RemoveReplica(u64),
+    /// Drops a cluster's record immediately. Its objects stay, with their owner labels.
+    RemoveCluster(String),
+    /// Removes a cluster gracefully: its spoke releases all bundles before the record is dropped.
+    Leave {
+        cluster: String,
+        /// Whether objects are deleted, subject to the deletion guard. Otherwise they stay and lose their owner labels.
+        deletes_objects: bool,
+    },
+    /// Suspends one bundle in a cluster, or the whole cluster.
+    Suspend {
+        cluster: String,
+        /// Full name of the bundle; `None`: the whole cluster.
+        bundle: Option<String>,
+        span_millis: u64,
+    },
+    /// Records that a backup, which includes the hub's keys, was taken.
+    Backup,
+    /// Lets a recovered hub change assignments again.
+    ResumeHub,
+    /// Ends a suspension early.
+    Resume {
+        cluster: String,
+        /// Full name of the bundle; `None`: the whole cluster.
+        bundle: Option<String>,
+    },
+    /// Lets a different cluster enroll under this name.
+    ReplaceCluster(String),
+    RevokeCluster(String),
+    /// Accepts a commit that does not descend from the source's accepted head.
+    ApproveRewind {
+        source: String,
+        commit: String,
+    },
+    Rollout {
+        bundle: String,
+        /// Digest of the goal that the operator reviewed. The action is refused for any other.
+        goal: Digest,
+        order: Order,
+    },
+    ApproveDeletions {
+        bundle: String,
+        /// The [`held_digest`](crate::state::held_digest) of the deletions that the operator reviewed.
+        shown: Digest,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub enum Order {
+    /// Starts no further clusters.
+    Pause,
+    /// Continues after a pause or despite failures.
+    Resume,
+    Approve {
+        /// Index in the policy.
+        wave: u32,
+    },
+    /// Gives one or all failed clusters a new deadline, or restarts an aborted rollout.
+    Retry { cluster: Option<String> },
+    /// Excludes a cluster from this rollout.
+    Skip { cluster: String },
+    /// Stops the rollout. Its content is not retried automatically.
+    Abort,
+    /// Stops the rollout and starts the queued one.
+    Supersede,
+    /// Ignores soaks, windows and failure budgets.
+    Expedite,
+    /// Returns all clusters to an older release and pins it, whatever Git says.
+    RollBack { to: Digest },
+    /// Follows Git again after a rollback.
+    Unpin,
+}

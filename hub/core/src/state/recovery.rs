@@ -1,0 +1,228 @@
+//! Recovery of a hub from an older state: a backup, or the data of a single replica.
+//!
+//! Clusters may have newer assignments than the recovered state knows about. The hub therefore starts a new epoch, asks
+//! each spoke for its assignments and adopts them.
+//!
+//! **Invariant:** nothing moves until an operator resumes the hub. After that, a cluster moves only once it has
+//! resynchronized, and a bundle only once its source has been published again, because a stale goal would redeploy old
+//! content.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use proto_model::Digest;
+use serde::{Deserialize, Serialize};
+
+use super::{Bundle, Cluster, Fleet, Refused, Source, Suspensions, stored_text};
+use crate::state::command::{Counted, Pair, Recounted};
+
+/// The epoch of a hub that was never recovered.
+const FIRST_EPOCH: u64 = 1;
+
+/// A recovery that no operator has resumed yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Recovery {
+    pub at_unix_millis: u64,
+    /// The time of the recovered state.
+    pub state_unix_millis: u64,
+}
+
+impl Fleet {
+    /// Turns this state into that of a recovered hub.
+    #[must_use]
+    pub fn recovered(mut self, now_unix_millis: u64) -> Self {
+        // A second recovery before a resume has no newer knowledge of the fleet.
+        let state_unix_millis = self.recovery.as_ref().map_or(self.at_unix_millis, |before| before.state_unix_millis);
+        // Use the time, so that two recoveries from the same state get different epochs.
+        self.epoch = (self.epoch + 1).max(now_unix_millis / 1_000);
+        self.at_unix_millis = self.at_unix_millis.max(now_unix_millis);
+        self.revision += 1;
+        self.staged = None;
+        let stale = |name: &str, bundle: &Bundle| Bundle { stale: self.source_of(name).is_some(), ..bundle.clone() };
+        self.bundles =
+            self.bundles.iter().map(|(name, bundle)| (name.clone(), Arc::new(stale(name, bundle)))).collect();
+        self.recovery = Some(Recovery { at_unix_millis: now_unix_millis, state_unix_millis });
+        self.note(stored_text::HUB, stored_text::hub_recovered(state_unix_millis), "");
+        self
+    }
+
+    /// Marks these variants and variable tables as lost. Lost variants are rendered again.
+    #[must_use]
+    pub fn without(mut self, missing: &BTreeSet<Digest>) -> Self {
+        if missing.is_empty() {
+            return self;
+        }
+        let lost =
+            self.pairs.iter().filter(|pair| missing.contains(&pair.variant) || missing.contains(&pair.variables));
+        self.lost.extend(lost.map(|pair| (*pair, None)).collect::<Vec<_>>());
+        self.renderings =
+            self.renderings.iter().filter(|(_, variant)| !missing.contains(*variant)).map(|(a, b)| (*a, *b)).collect();
+        let forget = |bundle: &Bundle| {
+            let mut bundle = bundle.clone();
+            bundle.releases.iter_mut().for_each(|release| release.variants.retain(|one| !missing.contains(one)));
+            Arc::new(bundle)
+        };
+        self.bundles = self.bundles.iter().map(|(name, bundle)| (name.clone(), forget(bundle))).collect();
+        self
+    }
+
+    fn source_of(&self, bundle: &str) -> Option<&Source> {
+        self.sources.get(bundle.split('/').next().unwrap_or_default())
+    }
+
+    #[must_use]
+    pub fn was_recovered(&self) -> bool {
+        self.epoch != FIRST_EPOCH
+    }
+
+    /// Whether a source has been published since the last recovery, if there was one.
+    #[must_use]
+    pub fn is_read(&self, source: &Source) -> bool {
+        !self.was_recovered() || source.published_in == self.epoch
+    }
+
+    /// Whether the hub knows a cluster's assignments: it has resynchronized since the last recovery, if there was one.
+    #[must_use]
+    pub fn is_counted(&self, cluster: &Cluster) -> bool {
+        !self.was_recovered() || cluster.counted_in == self.epoch
+    }
+
+    /// Whether a cluster reported its assignment as Applied and Healthy. Reports from before a recovery do not count.
+    #[must_use]
+    pub fn is_well(&self, bundle: &Bundle, cluster: &Cluster) -> bool {
+        self.is_counted(cluster) && bundle.is_settled(cluster.number)
+    }
+
+    /// Enrolled clusters that have not resynchronized yet.
+    pub fn uncounted(&self) -> impl Iterator<Item = &str> {
+        let clusters = self.clusters.iter().filter(|(_, one)| one.key.is_some() && !self.is_counted(one));
+        clusters.map(|(name, _)| &**name)
+    }
+
+    /// Adopts the assignments that a spoke reported.
+    pub(super) fn recount(&mut self, reported: &Recounted, moved: &mut BTreeSet<u32>) -> Result<(), Refused> {
+        let name = &reported.cluster;
+        let known = self.clusters.get(name).ok_or_else(|| Refused::unknown("cluster", name))?.clone();
+        if known.session != reported.session {
+            return Err(Refused::Because(format!("cluster {name} is resynchronizing in a newer session")));
+        }
+        let (number, held) = (known.number, known.generation.max(reported.generation));
+        let orphans_objects = known.leaving.as_ref().is_some_and(|leaving| !leaving.deletes_objects);
+        for one in &reported.held {
+            // Git may declare the bundle, but its source has not been published since the recovery.
+            let is_unpublished = self.source_of(&one.bundle).is_some_and(|source| !self.is_read(source));
+            let is_new = !self.bundles.contains_key(&one.bundle);
+            let mut bundle = self.bundle_or_new(&one.bundle);
+            bundle.stale |= is_new && is_unpublished;
+            let run = one.run.map(|pair| self.pairs.intern(pair));
+            if let (Some(pair), Some(_)) = (one.run, one.objects) {
+                self.lost.insert(pair, one.objects);
+            } else if let Some(pair) = one.run {
+                self.lost.remove(&pair);
+            }
+            bundle.count(number, run, one);
+            bundle.keep_instead(number);
+            // This may have been the last cluster that was not known to be at the goal.
+            bundle.adopt_guard();
+            // Transfers that were in progress before the recovery are unknown, so assume there was one.
+            if self.level >= 2 {
+                bundle.handing.0.insert(number);
+            }
+            if let Some(pair) = one.run.filter(|_| self.level >= super::ROLLOUT_LEVEL) {
+                bundle.note_took(pair.variant, number);
+            }
+            if orphans_objects {
+                bundle.release(number, held + 1);
+            }
+            self.bundles.insert(one.bundle.clone(), Arc::new(bundle));
+        }
+        for name in &reported.gone {
+            let mut bundle = self.bundle_or_new(name);
+            bundle.gone(number);
+            bundle.keep_instead(number);
+            if bundle.next.is_some() {
+                // This may have been the last cluster that the rollback waited for.
+                self.follow_up(&mut bundle);
+            }
+            self.bundles.insert(name.clone(), Arc::new(bundle));
+            self.tidy_bundle(name);
+        }
+        if let Some(known) = self.clusters.get_mut(name).filter(|_| reported.is_last) {
+            (known.counted_in, known.generation) = (self.epoch, held);
+            moved.insert(number);
+        }
+        Ok(())
+    }
+
+    pub(super) fn go_on(&mut self) -> Result<String, Refused> {
+        if self.recovery.take().is_none() {
+            return Err(Refused::Because("the hub is not paused for recovery, so there is nothing to resume".into()));
+        }
+        let restart_timers = |bundle: &Arc<Bundle>| {
+            let mut bundle = Arc::clone(bundle);
+            if bundle.rollout.is_some() {
+                let rollout = Arc::make_mut(&mut bundle).rollout.as_mut();
+                rollout.into_iter().for_each(|one| Arc::make_mut(one).count_anew(self.clock_millis));
+            }
+            bundle
+        };
+        self.bundles = self.bundles.iter().map(|(name, bundle)| (name.clone(), restart_timers(bundle))).collect();
+        Ok(stored_text::hub_resumed(self.uncounted().count()))
+    }
+
+    /// Drops lost pairs that no assignment or goal refers to.
+    pub(super) fn forget_lost(&mut self) {
+        if self.lost.is_empty() {
+            return;
+        }
+        let named = self.bundles.values().flat_map(|one| one.assigned.values().chain(one.goal.values()));
+        let named: BTreeSet<u32> = named.copied().collect();
+        let used: BTreeSet<Pair> = named.into_iter().filter_map(|number| self.pairs.pair(number)).collect();
+        self.lost = self.lost.iter().filter(|(pair, _)| used.contains(pair)).map(|(a, b)| (*a, *b)).collect();
+    }
+
+    /// The suspensions to send to a spoke. `None` until a recovered hub is resumed: it may have forgotten some, and the
+    /// spoke must keep honouring them.
+    #[must_use]
+    pub fn suspensions_told(&self, cluster: &str) -> Option<Suspensions> {
+        self.recovery.is_none().then(|| self.suspensions_of(cluster))
+    }
+}
+
+impl Bundle {
+    /// During an automatic rollback, a cluster with nothing to return to has the failed pair as its goal. If it turns
+    /// out to run something else or nothing, for example after a replacement, it keeps that and does not get the failed
+    /// pair.
+    fn keep_instead(&mut self, cluster: u32) {
+        let is_rollback = self.rollout.as_ref().is_some_and(|rollout| rollout.is_back) && self.pinned.is_none();
+        if is_rollback && self.goal.get(&cluster).is_some_and(|pair| self.rejected_in.contains(&(cluster, *pair))) {
+            self.goal.remove(&cluster);
+            self.goal.extend(self.assigned.get(&cluster).map(|pair| (cluster, *pair)));
+        }
+    }
+
+    /// Adopts a cluster's own assignment. All its reports refer to that assignment, whatever their generation.
+    fn count(&mut self, cluster: u32, run: Option<u32>, reported: &Counted) {
+        self.gone(cluster);
+        match run {
+            Some(pair) => {
+                self.assigned.insert(cluster, pair);
+            }
+            None => {
+                self.removing.0.insert(cluster);
+            }
+        }
+        if reported.permit != proto_model::Permit::default() {
+            self.permits.insert(cluster, reported.permit.clone());
+        }
+        self.found.0.insert(cluster);
+    }
+
+    /// Whether a cluster reported the bundle after a recovery although it has no goal there. Removing it needs
+    /// approval.
+    #[must_use]
+    pub fn is_found(&self, cluster: u32) -> bool {
+        self.found.contains(cluster) && !self.goal.contains_key(&cluster)
+    }
+}
