@@ -1,11 +1,12 @@
-//! The ledger: what the hub has assigned, durable in the cluster before anything acts on it.
+//! The ledger: the hub's assignments, stored in the cluster before the spoke acts on them. Its fence never moves backwards.
 //!
-//! Records: `ledger` is the root, [`pack`](crate::ledger::pack)s are `bundle/<name>/<short digest>`,
-//! [inventories](crate::ledger::inventory) are `inventory/<name>`. The root is the commit point: it is
-//! written after the packs that it names, and packs that it no longer names are deleted afterwards.
+//! It consists of a root record (`ledger`), [packs](pack) (`bundle/<name>/<short digest>`) and [inventories](inventory)
+//! (`inventory/<name>`). The root is the commit point: packs are written before the root references them, and deleted after it
+//! stops referencing them.
 
 pub mod inventory;
 pub mod pack;
+pub(crate) mod store;
 pub mod suspension;
 
 use std::collections::BTreeMap;
@@ -16,53 +17,50 @@ use proto_model::{Digest, Fence};
 use serde::{Deserialize, Serialize};
 
 use crate::ledger::pack::Content;
-use crate::ledger::suspension::Suspensions;
+use crate::ledger::suspension::{CLUSTER, Origin, Suspension, Suspensions};
 
-/// Key of the root record.
 pub const ROOT_KEY: &str = "ledger";
 
 const VERSION: u32 = 1;
 
-/// A record that this version can't read.
+/// A record that is corrupt or was written in a newer format.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Unreadable(String);
 
 impl Unreadable {
-    pub(crate) fn new(what: impl Into<String>) -> Self {
-        Self(what.into())
+    pub(crate) fn new(message: impl Into<String>) -> Self {
+        Self(message.into())
     }
 
-    fn of_root(why: impl std::fmt::Display) -> Self {
+    fn root(cause: impl std::fmt::Display) -> Self {
         Self(format!(
-            "the ledger of this cluster can't be read ({why}); run the version of the spoke that \
+            "the ledger of this cluster cannot be read ({cause}); run the spoke version that \
              wrote it, or restore the records in namespace drover-system"
         ))
     }
 }
 
-/// What the root record says.
+/// The contents of the root record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ledger {
-    /// The fence of what is held.
     pub fence: Fence,
-    /// The hub's MAC over it.
+    /// The hub's MAC over the fence.
     pub fence_mac: Vec<u8>,
-    /// The last session token.
     pub session_token: Vec<u8>,
-    /// The cluster that it was written in; empty before the first.
+    /// The cluster in which the ledger was written; empty until the first session.
     pub cluster_uid: String,
-    /// What is held, by full bundle name.
+    /// Keyed by full bundle name.
     pub entries: BTreeMap<String, Entry>,
-    /// Entries whose pack was lost. They are recorded as before, so that one fence never means two
-    /// contents, and not acted on; the hub may bring them back under the same fence.
+    /// Entries whose pack is missing or corrupt. They are not reconciled, but stay in the stored root so that one fence never
+    /// stands for two different sets of entries. The hub may resend them under the same fence.
     pub lost: BTreeMap<String, Entry>,
-    /// What is to be left alone for a while, whatever is assigned.
+    /// Created with `drover-spoke suspend`.
     pub suspensions: Suspensions,
-    /// What the hub wants to be left alone for a while.
+    /// Created with `drover suspend`.
     pub hub_suspensions: Suspensions,
-    /// Whether every object that bears a mark of ours is in an inventory, as far as is known: a
-    /// ledger that was lost is not whole until the cluster was searched.
+    /// Whether every object with our owner label is known to be in an inventory. After the ledger or an inventory is lost, this is
+    /// false until the cluster has been scanned.
     pub is_whole: bool,
 }
 
@@ -77,18 +75,13 @@ struct Root {
     session_token: Vec<u8>,
     cluster_uid: String,
     entries: BTreeMap<String, Entry>,
-    // A version of the spoke that does not know of it must not read what it would not heed.
+    // Omitted when empty. Otherwise an older spoke rejects the unknown field instead of ignoring a suspension.
     #[serde(default, skip_serializing_if = "Suspensions::is_empty")]
     suspensions: Suspensions,
     #[serde(default, skip_serializing_if = "Suspensions::is_empty")]
     hub_suspensions: Suspensions,
-    #[serde(default, skip_serializing_if = "is_not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_whole: bool,
-}
-
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde asks for a reference")]
-fn is_not(flag: &bool) -> bool {
-    !*flag
 }
 
 #[derive(Deserialize)]
@@ -97,7 +90,6 @@ struct Format {
 }
 
 impl Ledger {
-    /// The bytes of the root record.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let root = Root {
@@ -106,25 +98,21 @@ impl Ledger {
             fence_mac: self.fence_mac.clone(),
             session_token: self.session_token.clone(),
             cluster_uid: self.cluster_uid.clone(),
-            entries: self.recorded(),
+            entries: self.all_entries(),
             suspensions: self.suspensions.clone(),
             hub_suspensions: self.hub_suspensions.clone(),
             is_whole: self.is_whole,
         };
-        // Writing plain structs to memory has no way to fail; an empty record would not decode.
+        // Serializing plain structs cannot fail, and an empty record would be rejected on load.
         serde_json::to_vec(&root).unwrap_or_default()
     }
 
-    /// Reads what [`Ledger::encode`] wrote.
-    ///
-    /// # Errors
-    /// A newer format, or bytes that are not what was written.
     pub fn decode(bytes: &[u8]) -> Result<Self, Unreadable> {
-        let format: Format = serde_json::from_slice(bytes).map_err(Unreadable::of_root)?;
+        let format: Format = serde_json::from_slice(bytes).map_err(Unreadable::root)?;
         if format.version != VERSION {
-            return Err(Unreadable::of_root(format!("format {}", format.version)));
+            return Err(Unreadable::root(format!("format {}", format.version)));
         }
-        let root: Root = serde_json::from_slice(bytes).map_err(Unreadable::of_root)?;
+        let root: Root = serde_json::from_slice(bytes).map_err(Unreadable::root)?;
         Ok(Self {
             fence: root.fence,
             fence_mac: root.fence_mac,
@@ -138,7 +126,7 @@ impl Ledger {
         })
     }
 
-    /// Takes over what does not come with a change of assignments.
+    /// Copies the fields that a change from the hub does not set.
     pub fn carry_over(&mut self, from: &Self) {
         self.session_token.clone_from(&from.session_token);
         self.cluster_uid.clone_from(&from.cluster_uid);
@@ -147,53 +135,80 @@ impl Ledger {
         self.is_whole = from.is_whole;
     }
 
-    /// The digest over all that is held.
+    /// The digest of the entries, excluding lost ones.
     #[must_use]
     pub fn root(&self) -> Digest {
         root(&self.entries)
     }
 
-    /// Leaves out entries whose content is not held, so that the hub sends them again.
-    pub fn drop_lost(&mut self, is_held: impl Fn(&str, &Digest) -> bool) {
-        let is_lost = |name: &String, entry: &mut Entry| variant(entry).is_some_and(|digest| !is_held(name, &digest));
+    /// Moves entries without content to `lost`, so that the hub resends them.
+    pub fn drop_lost(&mut self, has_content: impl Fn(&str, &Digest) -> bool) {
+        let is_lost =
+            |name: &String, entry: &mut Entry| variant(entry).is_some_and(|digest| !has_content(name, &digest));
         self.lost = self.entries.extract_if(.., is_lost).collect();
     }
 
-    /// The digest over all that is recorded, where a part of it is lost.
+    /// The digest of the entries including lost ones; `None` if none is lost.
     #[must_use]
     pub fn root_with_lost(&self) -> Option<Digest> {
-        (!self.lost.is_empty()).then(|| root(&self.recorded()))
+        (!self.lost.is_empty()).then(|| root(&self.all_entries()))
     }
 
-    fn recorded(&self) -> BTreeMap<String, Entry> {
+    fn all_entries(&self) -> BTreeMap<String, Entry> {
         let lost = self.lost.iter().map(|(name, entry)| (name.clone(), entry.clone()));
         self.entries.clone().into_iter().chain(lost).collect()
     }
 
-    /// Each entry as the hub asks for it.
+    /// The digest and variant of each entry, from which the hub computes a delta.
     #[must_use]
     pub fn holding(&self) -> BTreeMap<String, HeldEntry> {
         let held = |entry: &Entry| HeldEntry { digest: entry.digest(), variant: variant(entry) };
         self.entries.iter().map(|(name, entry)| (name.clone(), held(entry))).collect()
     }
 
-    /// The keys of the packs that the root names, lost ones among them.
+    /// The keys of all packs that the root references, including lost ones.
     pub fn pack_keys(&self) -> impl Iterator<Item = String> + '_ {
         self.entries
             .iter()
             .chain(&self.lost)
             .filter_map(|(name, entry)| variant(entry).map(|digest| Content::key(name, &digest)))
     }
+
+    /// Whether the bundle has an assignment, as opposed to a removal or no entry.
+    pub(crate) fn is_assigned(&self, bundle: &str) -> bool {
+        matches!(self.entries.get(bundle), Some(Entry::Run(_)))
+    }
+
+    pub(crate) fn is_suspended(&self, bundle: &str) -> bool {
+        self.longest_suspension(bundle).is_some()
+    }
+
+    /// The suspension that ends last among all that cover the bundle.
+    pub(crate) fn longest_suspension(&self, bundle: &str) -> Option<(Origin, &Suspension)> {
+        let from = |origin| Some((origin, self.longest_suspension_from(origin, bundle)?));
+        [Origin::Cluster, Origin::Hub].into_iter().filter_map(from).max_by_key(|(_, longest)| longest.until_unix_millis)
+    }
+
+    pub(crate) fn longest_suspension_from(&self, origin: Origin, bundle: &str) -> Option<&Suspension> {
+        let all = self.suspensions_from(origin);
+        all.get(bundle).into_iter().chain(all.get(CLUSTER)).max_by_key(|suspension| suspension.until_unix_millis)
+    }
+
+    pub(crate) fn suspensions_from(&self, origin: Origin) -> &Suspensions {
+        match origin {
+            Origin::Cluster => &self.suspensions,
+            Origin::Hub => &self.hub_suspensions,
+        }
+    }
 }
 
-/// The digest over entries, `assign::root`.
 #[must_use]
 pub fn root(entries: &BTreeMap<String, Entry>) -> Digest {
     let digests = entries.iter().map(|(name, entry)| (name.clone(), entry.digest())).collect();
     assign::root(&digests)
 }
 
-/// The variant that an entry asks for.
+/// The assigned variant; `None` for a removal.
 #[must_use]
 pub fn variant(entry: &Entry) -> Option<Digest> {
     match entry {
@@ -210,7 +225,6 @@ mod tests {
     use proto_model::variable::{Value, Variables};
 
     use super::*;
-    use crate::ledger::suspension::Suspension;
 
     fn ledger() -> Ledger {
         let assignment = Assignment {
@@ -241,40 +255,40 @@ mod tests {
     }
 
     #[test]
-    fn what_a_newer_version_wrote_is_refused() {
+    fn rejects_newer_format_and_unknown_fields() {
         let text = String::from_utf8(ledger().encode()).unwrap();
         let newer = text.replace("{\"version\":1,", "{\"version\":2,\"more\":true,");
-        let refused = Ledger::decode(newer.as_bytes()).unwrap_err().to_string();
-        assert!(refused.contains("format 2"), "{refused}");
+        let error = Ledger::decode(newer.as_bytes()).unwrap_err().to_string();
+        assert!(error.contains("format 2"), "{error}");
         let unknown = text.replace("{\"version\":1,", "{\"version\":1,\"more\":true,");
         assert!(Ledger::decode(unknown.as_bytes()).is_err());
     }
 
     #[test]
-    fn suspensions_are_kept_and_older_ledgers_have_none() {
+    fn suspensions_round_trip_and_are_omitted_when_empty() {
         let mut suspended = ledger();
         assert!(!String::from_utf8(suspended.encode()).unwrap().contains("suspensions"));
         let (reason, by) = ("night".to_owned(), "hub".to_owned());
-        let one = Suspension { until_unix_millis: 2, span_millis: 1, reason, by, id: 0 };
-        suspended.hub_suspensions.insert("main/db".into(), Suspension { id: 7, ..one.clone() });
-        suspended.suspensions.insert("main/web".into(), one);
+        let local = Suspension { until_unix_millis: 2, span_millis: 1, reason, by, id: 0 };
+        suspended.hub_suspensions.insert("main/db".into(), Suspension { id: 7, ..local.clone() });
+        suspended.suspensions.insert("main/web".into(), local);
         assert_eq!(Ledger::decode(&suspended.encode()).unwrap(), suspended);
     }
 
     #[test]
-    fn what_is_lost_is_recorded_as_before() {
+    fn lost_entries_stay_in_the_stored_root() {
         let mut lossy = ledger();
         lossy.drop_lost(|_, _| false);
         assert_eq!(lossy.root_with_lost(), Some(ledger().root()));
         assert!(!lossy.entries.contains_key("main/web"));
         assert_eq!(lossy.encode(), ledger().encode());
-        // What there is of it, somebody must remove once it is no longer recorded.
+        // The remains of a lost pack must still be deleted when its entry is removed.
         assert!(lossy.pack_keys().eq(ledger().pack_keys()));
         assert_eq!(ledger().root_with_lost(), None);
     }
 
     #[test]
-    fn only_what_runs_has_a_pack() {
+    fn only_assignments_have_packs() {
         let keys: Vec<String> = ledger().pack_keys().collect();
         assert_eq!(keys, [format!("bundle/main/web/{}", Digest::of(b"v").short())]);
     }

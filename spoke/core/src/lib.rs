@@ -1,13 +1,20 @@
-//! The spoke's decisions: a state machine that takes events and gives effects.
+//! The spoke's decision logic: a state machine that takes events and returns effects.
 //!
-//! Pure: no tokio, clock, file, network or randomness. Time comes in as a value.
+//! The crate does no I/O and uses no async runtime, clock or randomness. Time is passed in as a value. Start with [`agent`].
 
 pub mod agent;
+mod backend;
+mod context;
+mod effect;
 pub mod ledger;
+mod lifecycle;
 pub mod object;
 pub mod port;
+mod reconcile;
 pub mod retry;
+mod retry_state;
 pub mod session;
 pub mod status;
+mod suspension;
 
 pub use agent::{Agent, Effect, Event, Now};

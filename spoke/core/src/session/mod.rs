@@ -1,4 +1,331 @@
-//! The spoke's side of the sync protocol.
+//! The spoke's side of the sync protocol: the handshake, receiving changes and sending reports.
 
 pub mod inbox;
 pub mod unpack;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use proto_model::annotations::Prune;
+use proto_model::assign::{Entry, RULES};
+use proto_model::delta::{self, Delta, Hello, Recount, ToHub, ToSpoke};
+use proto_model::variant::{APPLY_RULES, OnRemoval};
+use proto_model::{Digest, Fence, Identity, Report, limits, live_diff, report, suspend};
+
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::ledger::Ledger;
+use crate::ledger::store::{Commit, LedgerStore};
+use crate::lifecycle::Lifecycle;
+use crate::status::ReportState;
+use inbox::Inbox;
+
+#[derive(Debug, Default)]
+pub(crate) struct HubSession {
+    is_connected: bool,
+    /// Set from Hello until the stream ends.
+    stream: Option<Stream>,
+    /// Bundles whose report may differ from the hub's copy.
+    changed_reports: BTreeSet<String>,
+}
+
+#[derive(Debug, Default)]
+struct Stream {
+    id: u64,
+    is_welcomed: bool,
+    /// The hub asked for the digests of all entries.
+    owes_holding: bool,
+    /// The hub was restored to an earlier state and asked for all entries and their objects.
+    owes_recount: bool,
+    /// The hub's copy of each bundle's report.
+    sent_reports: BTreeMap<String, SentReport>,
+    /// When the first rate-limited report may be sent.
+    reports_due_at: Option<u64>,
+    /// The change being received.
+    inbox: Option<Inbox>,
+    /// Change messages that wait for a ledger write to finish.
+    backlog: VecDeque<ToSpoke>,
+    /// When to request the parts that the inbox still lacks, and the current backoff.
+    request_missing_at: u64,
+    request_missing_backoff: u64,
+    /// The id and bundle of a live diff that has not started.
+    diff_request: Option<(u64, String)>,
+}
+
+#[derive(Debug)]
+struct SentReport {
+    digest: Digest,
+    /// The state, the suspended flag and the send time, if the report was sent on this stream.
+    last: Option<(ReportState, bool, u64)>,
+}
+
+impl HubSession {
+    /// Whether Hello was sent on the current stream. Messages that arrive at other times belong to an earlier stream.
+    pub(crate) fn is_open(&self) -> bool {
+        self.stream.is_some()
+    }
+
+    /// Whether the hub has accepted the current stream.
+    pub(crate) fn is_established(&self) -> bool {
+        self.stream.as_ref().is_some_and(|stream| stream.is_welcomed)
+    }
+
+    /// The stream, if messages other than Hello may be sent. The hub's session token must be durable first: a spoke that used a
+    /// token and then restarted with an older one would look like a duplicate spoke.
+    fn ready_stream(&mut self, store: &LedgerStore) -> Option<&mut Stream> {
+        self.stream.as_mut().filter(|stream| stream.is_ready(store))
+    }
+
+    pub(crate) fn set_connected(&mut self, is_connected: bool) {
+        self.is_connected = is_connected;
+        self.stream = None;
+    }
+
+    /// Closes the stream if a session is open on it.
+    pub(crate) fn end(&mut self, cx: &mut Context, reason: impl Into<String>) {
+        if self.is_open() {
+            self.set_connected(false);
+            cx.emit(Effect::EndSession { why: reason.into() });
+        }
+    }
+
+    pub(crate) fn on_ledger_loaded(&mut self) {
+        *self = Self { is_connected: self.is_connected, ..Self::default() };
+    }
+
+    /// Sends Hello if there is a new stream and the ledger is loaded.
+    pub(crate) fn open<'a>(
+        &mut self,
+        cx: &mut Context,
+        lifecycle: &Lifecycle,
+        store: &LedgerStore,
+        version: &str,
+        reports: impl Iterator<Item = &'a Report> + Clone,
+    ) {
+        if !self.is_connected || self.is_open() || !lifecycle.owns_ledger() {
+            return;
+        }
+        let ledger = store.ledger();
+        // With lost entries the fence is withheld, or the hub would assume that the spoke still has them.
+        let (fence, fence_mac) = match ledger.lost.is_empty() {
+            true => (ledger.fence.clone(), ledger.fence_mac.clone()),
+            false => Default::default(),
+        };
+        let hello = Hello {
+            fence,
+            fence_mac,
+            root: ledger.root(),
+            level: delta::level(reports.clone()),
+            session_token: store.durable_session_token().to_vec(),
+            cluster_uid: lifecycle.cluster_uid().to_owned(),
+            rules: RULES,
+            version: version.to_owned(),
+            asks: live_diff::VERSION,
+            suspends: suspend::VERSION,
+            suspended: !ledger.hub_suspensions.is_empty(),
+            recounts: delta::RECOUNTS,
+            apply_rules: APPLY_RULES,
+        };
+        let sent_reports =
+            reports.map(|report| (report.bundle.clone(), SentReport { digest: report.digest(), last: None }));
+        self.stream = Some(Stream { id: cx.next_id(), sent_reports: sent_reports.collect(), ..Stream::default() });
+        cx.emit(Effect::Send(ToHub::Hello(hello)));
+    }
+
+    pub(crate) fn on_welcome(&mut self, wants_holding: bool, wants_reports: bool, wants_recount: bool) {
+        let Some(stream) = &mut self.stream else { return };
+        (stream.is_welcomed, stream.owes_holding, stream.owes_recount) = (true, wants_holding, wants_recount);
+        if wants_reports {
+            stream.sent_reports.clear();
+        }
+    }
+
+    /// Sends and processes the messages that waited for a ledger write. `objects_of` lists a bundle's inventory.
+    pub(crate) fn resume(
+        &mut self,
+        cx: &mut Context,
+        store: &mut LedgerStore,
+        objects_of: impl Fn(&str) -> BTreeMap<Identity, Prune>,
+    ) {
+        let Some(stream) = self.ready_stream(store) else { return };
+        let ledger = store.ledger();
+        if std::mem::take(&mut stream.owes_recount) {
+            // Lost entries are included, because their objects still exist.
+            for (name, entry) in ledger.entries.iter().chain(&ledger.lost) {
+                let orphans = match entry {
+                    Entry::Run(_) => {
+                        store.settings(name).is_some_and(|settings| settings.on_removal == OnRemoval::Orphan)
+                    }
+                    Entry::Remove(permit) => permit.orphan,
+                };
+                let recount =
+                    Recount { bundle: name.clone(), entry: entry.clone(), objects: objects_of(name), orphans };
+                cx.emit(Effect::Send(ToHub::Recount(recount)));
+            }
+        }
+        if std::mem::take(&mut stream.owes_holding) {
+            cx.emit(Effect::Send(ToHub::Holding(ledger.holding())));
+        }
+        stream.process_backlog(cx, store);
+    }
+
+    /// Receives a delta, or a variant or body that belongs to one.
+    pub(crate) fn on_change_message(&mut self, cx: &mut Context, store: &mut LedgerStore, message: ToSpoke) {
+        let Some(stream) = &mut self.stream else { return };
+        // Parts can still arrive for a change that the spoke has already completed from its own content.
+        if !matches!(message, ToSpoke::Delta(_)) && stream.inbox.is_none() && stream.backlog.is_empty() {
+            return;
+        }
+        stream.backlog.push_back(message);
+        if stream.backlog.len() > limits::INBOX_WAITING_MAX {
+            return self.end(cx, "the hub sent too many messages while a change was being written to the ledger");
+        }
+        stream.process_backlog(cx, store);
+    }
+
+    /// Acknowledges a durable change and starts on the next one.
+    pub(crate) fn on_commit(&mut self, cx: &mut Context, store: &mut LedgerStore, commit: &Commit) {
+        let Some(stream) = &mut self.stream else { return };
+        for name in &commit.forgotten {
+            stream.sent_reports.remove(name);
+        }
+        if stream.id == commit.session {
+            acknowledge(cx, store.ledger().fence.generation, store.ledger());
+        }
+        stream.process_backlog(cx, store);
+    }
+
+    pub(crate) fn on_change_rejected(&self, cx: &mut Context, session: u64, generation: u64, message: &str) {
+        if self.stream.as_ref().is_some_and(|stream| stream.id == session) {
+            reject(cx, generation, message);
+        }
+    }
+
+    /// Requests the parts of a change that have not arrived in time.
+    pub(crate) fn request_missing_parts(&mut self, cx: &mut Context) {
+        let Some(stream) = self.stream.as_mut().filter(|stream| stream.request_missing_at <= cx.now()) else { return };
+        let Some((variants, bodies)) = stream.inbox.as_ref().map(Inbox::missing) else { return };
+        stream.request_missing_backoff = (stream.request_missing_backoff * 2).min(limits::NEED_MILLIS_MAX);
+        stream.request_missing_at = cx.now() + stream.request_missing_backoff;
+        cx.emit(Effect::Send(ToHub::Need { variants, bodies }));
+    }
+
+    /// The hub sends one request at a time, so a new one replaces one that has not started.
+    pub(crate) fn on_diff_request(&mut self, id: u64, bundle: String) {
+        if let Some(stream) = &mut self.stream {
+            stream.diff_request = Some((id, bundle));
+        }
+    }
+
+    pub(crate) fn take_diff_request(&mut self, store: &LedgerStore) -> Option<(u64, String)> {
+        self.ready_stream(store)?.diff_request.take()
+    }
+
+    pub(crate) fn queue_reports(&mut self, bundles: impl IntoIterator<Item = String>) {
+        self.changed_reports.extend(bundles);
+    }
+
+    /// Sends the queued reports that differ from the hub's copy.
+    pub(crate) fn send_reports<'a>(
+        &mut self,
+        cx: &mut Context,
+        store: &LedgerStore,
+        report_of: impl Fn(&str) -> Option<&'a Report>,
+    ) {
+        let Some(stream) = self.stream.as_mut().filter(|stream| stream.is_ready(store)) else { return };
+        stream.reports_due_at = None;
+        for name in std::mem::take(&mut self.changed_reports) {
+            let Some(report) = report_of(&name) else { continue };
+            let (digest, state) = (report.digest(), ReportState::of(report));
+            let sent = stream.sent_reports.get(&name);
+            if sent.is_some_and(|sent| sent.digest == digest) {
+                continue;
+            }
+            // Counts and messages can change with every object, so reports that differ only in those are rate-limited.
+            if let Some((sent_state, was_suspended, sent_at)) = sent.and_then(|sent| sent.last)
+                && (sent_state, was_suspended) == (state, report.suspended)
+                && let due = sent_at + limits::REPORT_MILLIS_MIN
+                && cx.now() < due
+            {
+                stream.reports_due_at = Some(stream.reports_due_at.map_or(due, |at| at.min(due)));
+                self.changed_reports.insert(name);
+                continue;
+            }
+            stream.sent_reports.insert(name, SentReport { digest, last: Some((state, report.suspended, cx.now())) });
+            cx.emit(Effect::Send(ToHub::Report(report.clone())));
+        }
+    }
+
+    pub(crate) fn next_wake(&self, store: &LedgerStore) -> Option<u64> {
+        let stream = self.stream.as_ref()?;
+        let missing_parts = stream.inbox.as_ref().map(|_| stream.request_missing_at);
+        // A stream that is not ready needs no timer: the event that makes it ready also sends the reports.
+        let reports = stream.reports_due_at.filter(|_| stream.is_ready(store));
+        missing_parts.into_iter().chain(reports).min()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn size(&self) -> usize {
+        self.changed_reports.len()
+    }
+}
+
+impl Stream {
+    fn is_ready(&self, store: &LedgerStore) -> bool {
+        self.is_welcomed && store.is_root_durable()
+    }
+
+    /// Feeds queued messages to the inbox until a change is complete and has to be written.
+    fn process_backlog(&mut self, cx: &mut Context, store: &mut LedgerStore) {
+        while !store.has_pending_change() && self.is_ready(store) {
+            let Some(message) = self.backlog.pop_front() else { return };
+            self.request_missing_backoff = limits::NEED_MILLIS_MIN;
+            self.request_missing_at = cx.now() + limits::NEED_MILLIS_MIN;
+            let (generation, result) = match (message, &mut self.inbox) {
+                (ToSpoke::Delta(delta), _) => (delta.fence.generation, self.begin_change(cx, store, delta)),
+                (ToSpoke::Variant(part), Some(inbox)) => {
+                    (inbox.generation(), inbox.take_variant(&part, store.contents()))
+                }
+                (ToSpoke::Body(part), Some(inbox)) => (inbox.generation(), inbox.take_body(&part, store.contents())),
+                _ => continue,
+            };
+            if let Err(message) = result {
+                self.inbox = None;
+                reject(cx, generation, &message);
+            } else if let Some(inbox) = self.inbox.take_if(|inbox| inbox.is_complete()) {
+                let generation = inbox.generation();
+                match inbox.close(store.ledger(), store.contents()) {
+                    Ok(change) => store.stage_change(self.id, change.ledger, change.fresh, change.set, change.forget),
+                    Err(message) => reject(cx, generation, &message),
+                }
+            }
+        }
+    }
+
+    fn begin_change(&mut self, cx: &mut Context, store: &mut LedgerStore, delta: Delta) -> Result<(), String> {
+        let rank = |fence: &Fence| (fence.epoch, fence.incarnation, fence.generation);
+        // Ignore a delayed delta while a newer one is being received.
+        if self.inbox.as_ref().is_some_and(|inbox| rank(inbox.fence()) > rank(&delta.fence)) {
+            return Ok(());
+        }
+        let (generation, is_deferred) = (delta.fence.generation, store.is_deferred(&delta));
+        self.inbox = Inbox::open(delta, store.ledger(), store.contents())?;
+        if is_deferred {
+            self.inbox = None;
+            return store.retry_deferred(self.id, cx.now());
+        }
+        store.discard_deferred();
+        if self.inbox.is_none() {
+            // The ledger already contains this change.
+            acknowledge(cx, generation, store.ledger());
+        }
+        Ok(())
+    }
+}
+
+fn acknowledge(cx: &mut Context, generation: u64, ledger: &Ledger) {
+    cx.emit(Effect::Send(ToHub::Ack { generation, root: ledger.root() }));
+}
+
+fn reject(cx: &mut Context, generation: u64, message: &str) {
+    cx.emit(Effect::Send(ToHub::Nack { generation, message: report::cut(message) }));
+}

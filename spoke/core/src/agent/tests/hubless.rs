@@ -11,10 +11,7 @@ const DAY: u64 = 24 * 3_600_000;
 /// Everything that could grow.
 fn size(world: &World) -> usize {
     let agent = &world.agent;
-    let sets = [agent.dirty.len(), agent.hungry.len(), agent.claims_changed.len(), agent.reports_changed.len()];
-    let maps = [agent.errands.len(), agent.asked.len(), agent.watched.len(), agent.watches.len(), agent.scopes.len()];
-    let slots: usize = agent.bundles.values().map(|bundle| bundle.slots.len()).sum();
-    sets.iter().chain(&maps).sum::<usize>() + slots + agent.out.len() + world.records.len()
+    agent.reconciler.size() + agent.session.size() + world.records.len()
 }
 
 #[test]
@@ -45,7 +42,7 @@ fn ninety_days_alone_and_then_back() {
         assert_eq!(applies, 2, "day {day}: {log:?}");
         stores += log.iter().filter(|line| line.starts_with("store")).count();
         assert!(log.len() < 30, "day {day}: {log:?}");
-        assert!(world.agent.voice.size() <= limits::NOTES_REMEMBERED_MAX, "day {day}");
+        assert!(world.agent.recorder.size() <= limits::NOTES_REMEMBERED_MAX, "day {day}");
     }
     assert!(stores <= 6 * 90, "{stores} writes of the ledger");
     // Reports that nobody took wait once each, not once a day.

@@ -5,7 +5,6 @@ use proto_model::{Identity, limits};
 use serde_json::json;
 
 use super::fake::{World, config, failure, manifest};
-use crate::agent::slot::Slot;
 use crate::agent::{Agent, Event, Outside};
 use crate::port::Reason;
 use crate::status::local::{Object, State};
@@ -116,10 +115,9 @@ fn an_inventory_has_uid_and_digest_and_no_content() {
 #[test]
 fn answers_are_bounded() {
     let mut world = world();
-    let slots = &mut world.agent.bundles.get_mut("main/web").unwrap().slots;
-    let like = slots.keys().next().unwrap().clone();
+    let like = world.agent.reconciler.prune_policies("main/web").into_keys().next().unwrap();
     for n in 0..limits::LOCAL_OBJECTS_MAX + 8 {
-        slots.insert(Identity { name: format!("m{n}"), ..like.clone() }, Slot::default());
+        world.agent.reconciler.insert_object("main/web", Identity { name: format!("m{n}"), ..like.clone() });
     }
     let owned = world.agent.inventory(None).unwrap();
     assert_eq!((owned[0].objects.len(), owned[0].objects_more), (limits::LOCAL_OBJECTS_MAX, 10));

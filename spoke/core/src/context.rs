@@ -1,0 +1,40 @@
+//! The current time, the effect buffer and the id counter that all components share.
+
+use crate::effect::{Effect, Now};
+
+#[derive(Debug, Default)]
+pub(crate) struct Context {
+    now: Now,
+    effects: Vec<Effect>,
+    last_id: u64,
+}
+
+impl Context {
+    pub(crate) fn set_time(&mut self, now: Now) {
+        self.now = now;
+    }
+
+    pub(crate) fn time(&self) -> Now {
+        self.now
+    }
+
+    /// Milliseconds on the monotonic clock, which all deadlines in this crate use.
+    pub(crate) fn now(&self) -> u64 {
+        self.now.mono_millis
+    }
+
+    /// An id for a request, session or live diff. Ids are never reused, even after a ledger reload, so a late response matches
+    /// nothing.
+    pub(crate) fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
+    }
+
+    pub(crate) fn emit(&mut self, effect: Effect) {
+        self.effects.push(effect);
+    }
+
+    pub(crate) fn take_effects(&mut self) -> Vec<Effect> {
+        std::mem::take(&mut self.effects)
+    }
+}

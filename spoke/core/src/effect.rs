@@ -1,0 +1,96 @@
+//! Inputs and outputs of the agent, and the contract with the runtime that drives it.
+//!
+//! The runtime makes no decisions. It acquires the Lease, passes events to the agent and executes the returned effects in order:
+//!
+//! 1. `Lease(true)` produces [`Effect::Load`]. The runtime reads the ledger and sends [`Event::LedgerLoaded`].
+//! 2. It sends `Connected` when a stream to the hub opens, and `Disconnected` when either side closes it. The agent sends Hello
+//!    once it has both a stream and a ledger.
+//! 3. It answers each [`Effect::Execute`] with one `Done` and each [`Effect::Store`] with one `Stored`. In flight are at most
+//!    `limits::API_REQUESTS_MAX` requests, a few spare ones for bundles that have none, one for a live diff, and one ledger write.
+//! 4. [`Effect::Wake`] replaces the agent's only timer, which fires as `Tick`. Early or extra ticks are harmless.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::delta::{ToHub, ToSpoke};
+
+use crate::ledger::suspension::Order;
+use crate::port::{Depth, Failure, Kind, Marked, Note, Observation, Op, Outcome, Write};
+use crate::status::local::Suspended;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Now {
+    /// Monotonic clock with an arbitrary origin. All timers use it.
+    pub mono_millis: u64,
+    /// Wall clock, for display and for the expiry of suspensions.
+    pub unix_millis: u64,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Event {
+    /// Response to [`Effect::Load`]. The runtime retries failed reads itself.
+    Started {
+        /// Responses to any but the latest load are ignored.
+        id: u64,
+        /// All ledger records; empty in a new cluster.
+        records: BTreeMap<String, Vec<u8>>,
+        /// UID of the `kube-system` namespace.
+        cluster_uid: String,
+    },
+    Connected,
+    Disconnected,
+    /// A message from the hub. `Certificate` is handled by the runtime and ignored here.
+    Hub(ToSpoke),
+    /// Response to [`Effect::Store`]. `Ok` means that the whole write is durable.
+    Stored {
+        token: u64,
+        result: Result<(), Failure>,
+    },
+    /// Response to [`Effect::Execute`].
+    Done {
+        id: u64,
+        outcome: Outcome,
+    },
+    /// A watch event.
+    Observed(Observation),
+    /// A local operator asks to suspend or resume reconciliation.
+    Order {
+        id: u64,
+        order: Order,
+    },
+    /// Response to [`Effect::Publish`].
+    Published(Result<(), Failure>),
+    /// Whether this spoke holds the cluster's Lease. Repeating a value is harmless.
+    Lease(bool),
+    /// Response to [`Effect::Recover`].
+    Recovered(Result<Marked, Failure>),
+    Tick,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Effect {
+    /// Read all ledger records, abandoning any earlier read. Watches have already been stopped.
+    Load { id: u64 },
+    /// Send a message to the hub, or drop it if there is no stream. Reports for one bundle may be coalesced to the newest; all
+    /// other messages keep their order.
+    Send(ToHub),
+    /// Write durably to the ledger.
+    Store { token: u64, write: Write },
+    /// Send a request to the API server.
+    Execute { id: u64, op: Op },
+    /// Response to [`Event::SuspensionRequest`]: all suspensions once the change is durable, or the reason it was rejected.
+    Obeyed { id: u64, result: Result<Vec<Suspended>, String> },
+    /// Create a Kubernetes Event. Best effort, with no response.
+    Tell(Note),
+    /// Write the status ConfigMap. Best effort, one write at a time.
+    Publish { data: BTreeMap<String, String> },
+    /// List the objects that carry an owner label, in these kinds or, if `only` is empty, in all kinds.
+    Recover { only: BTreeSet<Kind> },
+    /// Replace the set of watched kinds.
+    Watch(BTreeMap<Kind, Depth>),
+    /// The ledger is unreadable. The agent does nothing more until the process restarts.
+    Halt { why: String },
+    /// Close the stream to the hub, send [`Event::Disconnected`] and reconnect after a delay.
+    EndSession { why: String },
+    /// Replace the timer; `None` cancels it.
+    Wake { at_mono_millis: Option<u64> },
+}

@@ -1,0 +1,221 @@
+//! Takes ownership of desired objects that already exist: by transfer from another bundle, or by adoption under the `adopt` policy.
+//!
+//! The checks here change nothing in the cluster. They end by adding the object to the inventory; the first apply then marks it.
+
+use std::collections::BTreeSet;
+
+use proto_model::live_diff::{Change, compare};
+use proto_model::protocol_text::NOT_OWNED;
+use proto_model::variant::Adopt;
+use proto_model::{Identity, hook};
+use serde_json::Value as Json;
+
+use super::BundleReconciler;
+use crate::ledger::inventory::Former;
+use crate::object::diff::Sight;
+use crate::object::owner::{self, Ownership};
+use crate::object::{foreign_owner, order};
+use crate::port::{Live, Op, Outcome, Reason};
+use crate::reconcile::drift::list_pointers;
+use crate::reconcile::object_state::ObjectState;
+use crate::reconcile::request::{Action, Adoption, AfterAutoscalerCheck, into_failure};
+use crate::retry_state::Operation;
+
+impl BundleReconciler<'_> {
+    pub(super) fn on_unowned_object(&mut self, identity: &Identity, live: &Live, ownership: &Ownership) {
+        if self.yield_to_earlier_adopter(identity, live) {
+            return;
+        }
+        match (ownership, live.object.as_deref()) {
+            (Ownership::OtherBundle(other), _) if self.owners().releases(other, self.name, identity) => {
+                self.take_over(identity, live, Former::Bundle(other.clone()));
+            }
+            (Ownership::Unmarked, _) if self.object(identity).is_some_and(|object| object.policy().create_only) => {
+                self.update_object(identity, |object| (object.is_preexisting, object.retry) = (true, None));
+            }
+            (Ownership::Unmarked, Some(body)) if self.adopt_policy(live) != Some(Adopt::Never) && !live.deleting => {
+                let mut foreign_owners = foreign_owner::claims(body);
+                if let Some((namespace, release)) = self.helm_release() {
+                    foreign_owners.retain(|owner| !owner.is_of_helm_release(namespace, release));
+                }
+                self.continue_adoption(
+                    identity,
+                    Adoption { live: Box::new(live.clone()), foreign_owners: foreign_owners.into() },
+                );
+            }
+            _ => self.reject_foreign(identity, owner::objection(ownership, identity).unwrap_or_default()),
+        }
+    }
+
+    /// The namespace and name of the Helm release that the bundle takes over.
+    fn helm_release(&self) -> Option<(&str, &str)> {
+        let settings = self.env.store.settings(self.name)?;
+        Some((settings.namespace.as_deref().unwrap_or("default"), settings.helm_release.as_deref()?))
+    }
+
+    /// Whether an object belongs to the Helm release that the bundle takes over. Helm does not annotate hooks and CRDs with the release.
+    pub(super) fn is_of_helm_release(&self, live: &Live) -> bool {
+        self.helm_release().zip(live.object.as_deref()).is_some_and(|((namespace, release), body)| {
+            foreign_owner::claims(body).iter().any(|owner| owner.is_of_helm_release(namespace, release))
+                || proto_model::object::annotation(body, hook::HELM_HOOK).is_some()
+                || order::is_definition(&live.identity.kind)
+        })
+    }
+
+    pub(super) fn adopt_policy(&self, live: &Live) -> Option<Adopt> {
+        if self.is_of_helm_release(live) {
+            Some(Adopt::Always)
+        } else {
+            Some(self.env.store.settings(self.name)?.adopt)
+        }
+    }
+
+    /// Checks each tool that has marked the object, then compares the object with the manifest.
+    pub(super) fn continue_adoption(&mut self, identity: &Identity, mut adoption: Adoption) {
+        if !self.may_act() {
+            return;
+        }
+        let (action, op) = if let Some(tool) = adoption.foreign_owners.pop_front() {
+            let op = Op::List { kind: tool.kind, namespace: tool.namespace, name: tool.name, labels: tool.labels };
+            (Action::ListForeignOwner { owner: tool.owner, adoption }, op)
+        } else if self.adopt_policy(&adoption.live) == Some(Adopt::Always) {
+            return self.take_over(identity, &adoption.live, Former::People);
+        } else if self.needs_autoscaler_check(identity, &adoption.live) {
+            self.update_object(identity, |object| object.observed = Sight::Foreign);
+            return self.find_autoscaler(identity, AfterAutoscalerCheck::Adopt(adoption));
+        } else {
+            // Ignored fields and autoscaled replicas do not count as differences.
+            let Some(manifest) = self.manifest_for_update(identity, &adoption.live) else { return };
+            (
+                Action::DryRunAdoption(adoption.live),
+                Op::Apply { manifest, manager: self.field_manager(), dry_run: true },
+            )
+        };
+        // The object stays foreign if the request fails.
+        self.update_object(identity, |object| object.observed = Sight::Foreign);
+        self.send(identity, action, op);
+    }
+
+    pub(super) fn on_foreign_owner(&mut self, identity: &Identity, owner: &str, adoption: Adoption, outcome: Outcome) {
+        let cause = match outcome {
+            _ if !self.confirm_desired(identity) => return,
+            Outcome::Listed(found) if found.is_empty() => return self.continue_adoption(identity, adoption),
+            Outcome::Listed(_) => {
+                let hint = if owner.starts_with("Helm release") { ", or set `takeOverHelmRelease`" } else { "" };
+                format!(
+                    "belongs to {owner}, which still exists; to adopt it, remove that owner without deleting its objects{hint}"
+                )
+            }
+            Outcome::Failed(failure) if failure.reason == Reason::NoSuchKind => {
+                if self.adopt_policy(&adoption.live) == Some(Adopt::Always) {
+                    return self.continue_adoption(identity, adoption);
+                }
+                format!(
+                    "is tracked by {owner}, which may run in another cluster; remove it there without deleting its objects, then \
+                     set `adopt: always`"
+                )
+            }
+            other => {
+                format!("is tracked by {owner}; cannot check whether that owner still exists: {}", into_failure(other))
+            }
+        };
+        self.reject_foreign(identity, format!("{NOT_OWNED}: {identity} {cause}"));
+    }
+
+    pub(super) fn on_adoption_dry_run(&mut self, identity: &Identity, live: &Live, outcome: Outcome) {
+        let result = match outcome {
+            _ if !self.confirm_desired(identity) => return,
+            Outcome::Applied(result) => result,
+            other => return self.fail(identity, Operation::Get, &into_failure(other)),
+        };
+        // Another bundle may have run the same comparison at the same time.
+        if self.yield_to_earlier_adopter(identity, live) {
+            return;
+        }
+        let (Some(current), Some(desired)) = (&live.object, &result.object) else { return };
+        let pointers = differences(current, desired);
+        if pointers.is_empty() {
+            return self.take_over(identity, live, Former::People);
+        }
+        let message = format!(
+            "{NOT_OWNED}: {identity} differs at {}; make it match the manifest, delete it, or set `adopt: always`",
+            list_pointers(&pointers)
+        );
+        self.reject_foreign(identity, message);
+    }
+
+    /// Returns whether the object is still desired after a response. If it became obsolete, its ownership must be read again.
+    pub(super) fn confirm_desired(&mut self, identity: &Identity) -> bool {
+        self.object_mut(identity).is_some_and(|object| {
+            object.needs_get |= object.target.is_none();
+            object.target.is_some()
+        })
+    }
+
+    /// Adds the object to the inventory, which is written before the first apply.
+    fn take_over(&mut self, identity: &Identity, live: &Live, previous_owner: Former) {
+        let Some(object) = self.observe(identity, live) else { return };
+        (object.needs_get, object.retry, object.is_durable) = (false, None, false);
+        object.tracked.uid = Some(live.uid.clone());
+        object.tracked.former = Some(previous_owner);
+        object.tracked.applied = None;
+        self.mark_unsaved();
+        self.watches.invalidate();
+        self.queue.push(self.name);
+    }
+
+    /// Returns whether a transfer must wait for the pending change, which may assign the object to its previous bundle again.
+    pub(super) fn defer_transfer(&mut self, identity: &Identity) -> bool {
+        let must_wait = self.env.store.has_pending_change()
+            && self.object(identity).and_then(ObjectState::previous_bundle).is_some();
+        if must_wait {
+            self.queue.wait_for_commit(self.name);
+        }
+        must_wait
+    }
+
+    /// Returns whether the previous bundle wants the object back. An object that already has our marks was transferred by an apply
+    /// whose response was lost.
+    pub(super) fn abort_cancelled_transfer(&mut self, identity: &Identity, live: &Live) -> bool {
+        let owners = self.owners();
+        let is_cancelled = self.object(identity).and_then(ObjectState::previous_bundle).is_some_and(|previous| {
+            owners.ownership(self.name, live) != Ownership::Ours && !owners.releases(previous, self.name, identity)
+        });
+        self.update_object(identity, |object| object.needs_get |= is_cancelled);
+        is_cancelled
+    }
+
+    fn yield_to_earlier_adopter(&mut self, identity: &Identity, live: &Live) -> bool {
+        let Some(other) = self.owners().earlier_adopter(self.name, identity, &live.uid).map(str::to_owned) else {
+            return false;
+        };
+        self.yield_to_bundle(identity, other);
+        true
+    }
+
+    pub(super) fn yield_to_bundle(&mut self, identity: &Identity, other: String) {
+        self.reject_foreign(identity, owner::objection(&Ownership::OtherBundle(other), identity).unwrap_or_default());
+    }
+
+    /// Reports that the object has another owner, and checks again after a delay.
+    fn reject_foreign(&mut self, identity: &Identity, message: String) {
+        self.update_object(identity, |object| object.observed = Sight::Foreign);
+        self.block(identity, Operation::Get, message, true);
+    }
+}
+
+/// The JSON pointers at which two objects differ, ignoring metadata and status.
+fn differences(current: &Json, desired: &Json) -> BTreeSet<String> {
+    let strip = |object: &Json| {
+        let mut object = object.clone();
+        if let Some(map) = object.as_object_mut() {
+            map.remove("metadata");
+            map.remove("status");
+        }
+        object
+    };
+    match compare(&strip(current), &strip(desired)) {
+        Change::Fields { fields, .. } => fields.into_iter().map(|field| field.pointer).collect(),
+        _ => BTreeSet::new(),
+    }
+}

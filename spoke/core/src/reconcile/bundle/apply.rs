@@ -1,0 +1,230 @@
+//! Applies objects with server-side apply and records the results. Also creates the bundle's namespace.
+
+use proto_model::Identity;
+use proto_model::annotations::Replace;
+use serde_json::Value as Json;
+
+use super::BundleReconciler;
+use super::preflight::with_recreate_hint;
+use crate::object::diff::{Sight, Verdict, Why};
+use crate::port::{Failure, Live, Op, Outcome, Reason};
+use crate::reconcile::bundle_state::Bundle;
+use crate::reconcile::request::{Action, AppliedState, DryRunPurpose, Request, UpdateMode, into_failure};
+use crate::reconcile::{ownership, report};
+use crate::retry_state::{Operation, RetryState};
+use crate::status::recorder::EventReason;
+
+impl BundleReconciler<'_> {
+    pub(super) fn create_namespace(&mut self, namespace: &str) -> bool {
+        if !self.admit() {
+            return false;
+        }
+        let request = Request::CreateNamespace { bundle: self.name.to_owned() };
+        self.requests.send(&mut self.env, self.bundles, request, Op::EnsureNamespace(namespace.to_owned()));
+        if let Some(desired) = self.bundle_mut().and_then(Bundle::desired_mut) {
+            desired.is_creating_namespace = true;
+        }
+        true
+    }
+
+    pub(in crate::reconcile) fn on_namespace_created(&mut self, outcome: Outcome) {
+        let Some(desired) = self.bundles.get_mut(self.name).and_then(Bundle::desired_mut) else { return };
+        desired.is_creating_namespace = false;
+        let previous = desired.namespace_retry.take();
+        if outcome == Outcome::NamespaceReady {
+            desired.namespace_exists = true;
+            self.discovery.retry_now(self.bundles, self.queue, Reason::NoSuchNamespace, self.now);
+        } else {
+            let retry = RetryState::failed(
+                previous.as_ref(),
+                Operation::CreateNamespace,
+                &into_failure(outcome),
+                self.name,
+                self.now,
+            );
+            desired.namespace_retry = Some(retry);
+        }
+    }
+
+    pub(super) fn apply(&mut self, identity: &Identity, reason: Why) -> bool {
+        if !self.admit() {
+            return false;
+        }
+        if let Some(other) = self.owners().earlier_creator(self.name, identity, self.requests).map(str::to_owned) {
+            self.yield_to_bundle(identity, other);
+            // The next pass sets the retry timer.
+            self.queue.push(self.name);
+        } else if self.prepare_apply(identity, reason) && !self.defer_transfer(identity) {
+            self.begin_update(identity, UpdateMode::Apply(reason));
+        }
+        true
+    }
+
+    /// Returns `false` if the inventory must be written or the object must be read before the apply.
+    fn prepare_apply(&mut self, identity: &Identity, reason: Why) -> bool {
+        let Some(bundle) = self.bundles.get_mut(self.name) else { return false };
+        let Some(object) = bundle.objects.get_mut(identity).filter(|object| object.target.is_some()) else {
+            return false;
+        };
+        if reason == Why::Content && object.has_outdated_content() {
+            clear_applied_digests(bundle, identity);
+            bundle.has_started_writing = true;
+            bundle.mark_unsaved(self.now);
+            return false;
+        }
+        if object.forget_deleted_uid() {
+            bundle.mark_unsaved(self.now);
+            return false;
+        }
+        // Without a watch, only a GET shows whether reconciliation of the object has been disabled.
+        let is_unobserved = self.watches.failure(&identity.kind).is_some() && !object.read_since_apply;
+        if object.is_durable && is_unobserved && object.tracked.uid.is_some() {
+            object.needs_get = true;
+            self.queue.push(self.name);
+            return false;
+        }
+        object.is_durable
+    }
+
+    pub(super) fn send_apply(&mut self, identity: &Identity, manifest: Json, reason: Why) {
+        if !self.has_desired_state() {
+            return;
+        }
+        let Some(bundle) = self.bundles.get_mut(self.name) else { return };
+        let Some(object) = bundle.objects.get_mut(identity) else { return };
+        let Some(target) = &object.target else { return };
+        let applied = AppliedState {
+            digest: object.desired_digest,
+            version: target.version.clone(),
+            order: target.order,
+            policy: target.wishes,
+        };
+        object.drift.on_apply_sent(&object.observed, reason, self.now);
+        (object.apply_sent, object.read_since_apply) = (true, false);
+        if reason == Why::Content {
+            bundle.has_started_writing = true;
+        } else {
+            // An autoscaler may have been added or removed since the last check.
+            object.is_autoscaled = None;
+        }
+        self.send(
+            identity,
+            Action::Apply(applied),
+            Op::Apply { manifest, manager: self.field_manager(), dry_run: false },
+        );
+    }
+
+    pub(super) fn on_apply(&mut self, identity: &Identity, applied: AppliedState, outcome: Outcome) {
+        match outcome {
+            Outcome::Applied(live) => self.on_apply_succeeded(identity, applied, &live),
+            other => self.on_apply_failed(identity, into_failure(other)),
+        }
+        let Some(object) = self.bundles.object_mut(self.name, identity) else { return };
+        let Some(reason) = object.drift.take_correction().filter(|_| object.retry.is_none()) else { return };
+        let message = match (reason, object.changed_by.take()) {
+            (Why::Missing, _) => "was missing and has been recreated".to_owned(),
+            (_, Some(manager)) => {
+                format!("had drifted (last modified by field manager {manager}) and has been restored")
+            }
+            (_, None) => "had drifted and has been restored".to_owned(),
+        };
+        report::record_object_event(&mut self.env, self.name, identity, object, EventReason::DRIFT_CORRECTED, &message);
+    }
+
+    fn on_apply_succeeded(&mut self, identity: &Identity, applied: AppliedState, live: &Live) {
+        self.discovery.on_kind_served(&identity.kind);
+        let managed = live.managed.get(&self.field_manager()).copied();
+        let Some(bundle) = self.bundles.get_mut(self.name) else { return };
+        let Some(object) = bundle.objects.get_mut(identity) else { return };
+        let (was_healthy, previous) = (object.is_healthy(), object.tracked.clone());
+        let (is_new_content, is_same_uid) = (previous.applied != Some(applied.digest), object.has_uid(&live.uid));
+        if is_new_content {
+            object.clear_completion();
+        }
+        if (previous.uid.is_none() || previous.version != applied.version)
+            && !self.watches.is_watched(&identity.kind, &applied.version)
+        {
+            self.watches.invalidate();
+        }
+        let tracked = &mut object.tracked;
+        (tracked.version, tracked.order, tracked.wishes) = (applied.version, applied.order, applied.policy);
+        (tracked.uid, tracked.applied, tracked.former) = (Some(live.uid.clone()), Some(applied.digest), None);
+        if object.drift.on_applied(managed) {
+            tracked.managed = managed;
+        }
+        // An object must not be deleted while the stored inventory has another UID for it.
+        object.is_durable &= previous.uid.is_none() || is_same_uid;
+        (object.was_deleted, object.apply_sent) = (false, false);
+        object.rejection = Default::default();
+        if object.observed == Sight::Foreign {
+            object.observed = Sight::Unknown;
+        }
+        object.observe(live, self.name, &bundle.checks);
+        object.record_completion();
+        object.begin_status_wait(live, is_new_content || !is_same_uid, self.now);
+        (object.retry, object.recreate) = (None, false);
+        let became_healthy = !was_healthy && object.is_healthy();
+        // A drift correction usually leaves the inventory unchanged.
+        if object.tracked != previous {
+            bundle.mark_unsaved(self.now);
+        }
+        if previous.managed.is_none() {
+            // The first apply of a shared object can change whose manifest wins.
+            self.queue.claims_changed(identity);
+        }
+        if became_healthy {
+            self.discovery.on_became_healthy(self.bundles, self.queue, identity, self.now);
+        }
+        if previous.former.is_some() {
+            ownership::on_transferred(self.bundles, self.queue, self.name, identity);
+        }
+    }
+
+    fn on_apply_failed(&mut self, identity: &Identity, mut failure: Failure) {
+        if failure.reason == Reason::NoSuchNamespace
+            && let Some(desired) = self.bundle_mut().and_then(Bundle::desired_mut)
+            && desired.namespace.as_ref() == Some(&identity.namespace)
+        {
+            desired.namespace_exists = false;
+        }
+        let Some(object) = self.object_mut(identity) else { return };
+        if object.exists() && object.rejection.retry(&failure) {
+            object.drift.on_apply_failed();
+            return self.queue.push(self.name);
+        }
+        // If the same object accepted this content before, the cause is an admission policy rather than an immutable field.
+        let may_be_immutable = failure.reason == Reason::Invalid
+            && object.exists()
+            && (object.tracked.applied != Some(object.desired_digest) || !object.exists_with_tracked_uid());
+        let may_recreate =
+            may_be_immutable && !object.recreate && object.policy().replacing(&identity.kind) != Replace::Never;
+        failure.message = with_recreate_hint(&identity.kind, &failure);
+        if may_recreate && self.dry_run_recreate(identity, DryRunPurpose::Recreate(failure.message.clone())) {
+            return;
+        }
+        self.fail(identity, Operation::Apply, &failure);
+        self.update_object(identity, |object| {
+            object.drift.on_apply_failed();
+            // Someone else may create a missing object before the retry.
+            object.needs_get |= failure.reason == Reason::Conflict || object.observed == Sight::Absent;
+        });
+    }
+}
+
+/// Clears the record of the last apply before new content is sent. If the response is lost and the old content is assigned again, even
+/// after a restart, the object must not pass as up to date.
+///
+/// Other objects with new content are cleared in the same inventory write. Finished Jobs wait for their own turn, so that they do not
+/// run again if the change is reverted first.
+fn clear_applied_digests(bundle: &mut Bundle, first: &Identity) {
+    for (identity, object) in &mut bundle.objects {
+        let is_batched = object.target.is_some()
+            && object.is_durable
+            && object.tracked.finished.is_none()
+            && object.next_action() == Verdict::Apply(Why::Content);
+        if object.has_outdated_content() && (identity == first || is_batched) {
+            object.tracked.applied = None;
+            object.is_durable = false;
+        }
+    }
+}

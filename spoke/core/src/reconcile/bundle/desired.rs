@@ -1,0 +1,128 @@
+//! Plans a bundle: binds its content to the cluster's variables and records the desired state of each object.
+
+use proto_model::assign::Entry;
+use proto_model::{Digest, HealthCheck, Identity};
+use serde_json::Value as Json;
+
+use super::{BundleReconciler, hooks};
+use crate::ledger::inventory::Tracked;
+use crate::object::diff::Sight;
+use crate::object::health::{Assessment, Checks};
+use crate::object::target::{self, Mentioned, Wanted};
+use crate::port::Live;
+use crate::reconcile::bundle_state::{Bundle, DesiredState, Plan};
+use crate::reconcile::object_state::ObjectState;
+use crate::reconcile::{manifest, ownership};
+
+impl BundleReconciler<'_> {
+    /// Does nothing if the bundle is not assigned or already has a plan.
+    pub(in crate::reconcile) fn plan(&mut self) {
+        let Some(Entry::Run(assignment)) = self.ledger.entries.get(self.name) else { return };
+        let Some(content) = self.env.store.contents().get(self.name) else { return };
+        if !self.bundles.get(self.name).is_some_and(|bundle| matches!(bundle.plan, Plan::None)) {
+            return;
+        }
+        ownership::invalidate_transfers(self.bundles, self.queue, self.now);
+        let Some(bundle) = self.bundles.get_mut(self.name) else { return };
+        let (settings, scopes) = (&content.variant().settings, self.discovery.scopes());
+        if bundle.checks.written() != settings.health {
+            replace_health_checks(bundle, &settings.health);
+            self.watches.invalidate();
+        }
+        if bundle.account != settings.service_account {
+            bundle.account.clone_from(&settings.service_account);
+            bundle.mark_unsaved(self.now);
+        }
+        let result = target::bind_all(content, &assignment.variables, scopes).and_then(|mut manifests| {
+            hooks::choose_run(bundle, content, &manifests, self.now);
+            bundle.hooks.run.iter().for_each(|run| run.annotate(&mut manifests));
+            let mut objects = target::wanted(&manifests, settings.namespace.as_deref(), scopes)?;
+            objects.apply_settings(settings, &manifests);
+            bundle.hooks.run.iter().for_each(|run| run.schedule(&mut objects, &manifests));
+            Ok((objects, manifests))
+        });
+        let (objects, manifests) = match result {
+            Ok(planned) => planned,
+            Err(problems) => return bundle.plan = Plan::Failed(problems, Mentioned::of(content)),
+        };
+        // New inputs get a new preflight.
+        let inputs = Digest::of_parts([&content.digest().0[..], &assignment.variables.digest().0[..]]);
+        bundle.has_started_writing &= bundle.planned_inputs.replace(inputs) == Some(inputs);
+        // With unknown kinds another plan follows, and one inventory write covers both.
+        if bundle.variant.replace(content.digest()) != Some(content.digest()) && objects.unknown.is_empty() {
+            bundle.mark_unsaved(self.now);
+        }
+        bundle.objects.keys().chain(objects.targets.keys()).for_each(|identity| self.queue.claims_changed(identity));
+        self.set_desired_state(objects, manifests);
+    }
+
+    pub(super) fn set_desired_state(&mut self, objects: Wanted, manifests: Vec<Json>) {
+        let Some(bundle) = self.bundles.get_mut(self.name) else { return };
+        let mut order: Vec<Identity> = objects.targets.keys().cloned().collect();
+        order.sort_by_key(|identity| objects.targets.get(identity).map(|target| target.stage));
+        bundle.objects.values_mut().for_each(|object| object.target = None);
+        let count = bundle.objects.len();
+        for (identity, target) in objects.targets {
+            let object = bundle.objects.entry(identity).or_insert_with(|| {
+                let tracked = Tracked { version: target.version.clone(), order: target.order, ..Tracked::default() };
+                ObjectState { tracked, ..ObjectState::default() }
+            });
+            object.target = Some(target);
+        }
+        bundle.objects.values_mut().for_each(|object| object.recreate &= object.target.is_some());
+        if bundle.objects.len() > count {
+            bundle.mark_unsaved(self.now);
+        }
+        bundle.plan = Plan::Ready(Box::new(DesiredState {
+            order: order.clone(),
+            unknown_kinds: objects.unknown,
+            unscoped_objects: objects.unplaced,
+            namespace: objects.namespace,
+            own_namespaces: objects.brings,
+            crds: objects.defines,
+            autoscaled: objects.scales,
+            manifests: Some(manifests),
+            ..DesiredState::default()
+        }));
+        order.iter().for_each(|identity| self.update_desired_digest(identity));
+    }
+
+    pub(in crate::reconcile) fn update_desired_digest(&mut self, identity: &Identity) {
+        let (label, annotation) = self.owners().marks(self.name, identity);
+        let Some(object) = self.bundles.object_mut(self.name, identity) else { return };
+        let Some(target) = &object.target else { return };
+        // A create-only object is not updated when its content or its ignore rules change.
+        let is_updated = !target.wishes.create_only;
+        let content = if is_updated { target.content } else { Digest::default() };
+        // The rules are included so that a field is applied again when it is no longer ignored.
+        let rules = self.env.store.settings(self.name).into_iter().flat_map(|settings| &settings.ignore);
+        let rules: Vec<_> = rules.filter(|rule| is_updated && rule.may_select(identity)).collect();
+        // Serializing plain structs cannot fail.
+        let rules = (!rules.is_empty()).then(|| serde_json::to_vec(&rules).unwrap_or_default());
+        let parts = [&content.0[..], label.as_bytes(), annotation.as_bytes()];
+        if object.set_desired_digest(Digest::of_parts(parts.into_iter().chain(rules.as_deref()))) {
+            self.queue.push(self.name);
+        }
+    }
+
+    pub(super) fn manifest(&mut self, identity: &Identity) -> Option<Json> {
+        manifest::desired(self.bundles, self.env.store, self.discovery.scopes(), self.name, identity)
+    }
+
+    pub(super) fn manifest_for_update(&mut self, identity: &Identity, live: &Live) -> Option<Json> {
+        manifest::for_update(self.bundles, self.env.store, self.discovery.scopes(), self.name, identity, live)
+    }
+}
+
+/// Objects that an old or a new check applies to are Progressing until they have been read again.
+fn replace_health_checks(bundle: &mut Bundle, checks: &[HealthCheck]) {
+    let previous = std::mem::replace(&mut bundle.checks, Checks::of(checks));
+    for (identity, object) in &mut bundle.objects {
+        if let Sight::Live(live) = &mut object.observed
+            && (previous.concern(&identity.kind) || bundle.checks.concern(&identity.kind))
+        {
+            live.assessment = Assessment::progressing("has not been evaluated since its health checks changed");
+            object.needs_get = true;
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Dry-runs every changed object before the first write of new content, so that a rejection fails the bundle with nothing changed.
+//!
+//! An object is skipped if its CRD or Namespace is part of the same bundle and does not exist yet. A rejection is ignored if an earlier
+//! change in the bundle may resolve it. After the first write, only the real applies report errors.
+
+use std::collections::BTreeMap;
+
+use proto_model::annotations::Replace;
+use proto_model::{Digest, GroupKind, Identity, assign, limits};
+use serde_json::Value as Json;
+
+use super::BundleReconciler;
+use crate::object::diff::{Sight, Verdict, Why};
+use crate::object::order;
+use crate::port::{Failure, Op, Outcome, Reason};
+use crate::reconcile::bundle_state::{Bundle, DesiredState, Step, Timer};
+use crate::reconcile::manifest;
+use crate::reconcile::object_state::ObjectState;
+use crate::reconcile::request::{Action, DryRunPurpose, UpdateMode, into_failure};
+use crate::retry_state::Operation;
+
+enum Progress {
+    /// The object does not block the first write.
+    Passed,
+    Blocked,
+    RetryAt(u64),
+    NeedsGet,
+    NeedsDryRun,
+}
+
+/// Returns the next preflight steps, and whether all objects have passed.
+pub(super) fn steps(
+    desired: &DesiredState,
+    objects: &BTreeMap<Identity, ObjectState>,
+    timer: &mut Timer,
+    now: u64,
+    budget: usize,
+) -> (Vec<Step>, bool) {
+    let (mut steps, mut all_passed) = (Vec::new(), true);
+    for (identity, object) in desired.in_order(objects) {
+        let progress = match unconfirmed_prerequisite(desired, objects, identity) {
+            None => progress(object, now),
+            // The prerequisite is still to be created, so a dry-run would fail.
+            Some(needed) if matches!(needed.observed, Sight::Absent | Sight::Foreign) || needed.retry.is_some() => {
+                Progress::Passed
+            }
+            Some(_) if object.is_applied() => Progress::Passed,
+            Some(_) => Progress::Blocked,
+        };
+        match progress {
+            Progress::Passed => continue,
+            Progress::Blocked => {}
+            Progress::RetryAt(at) => timer.wake_at(at),
+            Progress::NeedsGet => steps.push(Step::Get(identity.clone())),
+            Progress::NeedsDryRun => steps.push(Step::Preflight(identity.clone())),
+        }
+        all_passed = false;
+        if steps.len() >= budget {
+            break;
+        }
+    }
+    (steps, all_passed)
+}
+
+pub(super) fn is_due(object: &ObjectState, now: u64) -> bool {
+    matches!(progress(object, now), Progress::NeedsGet | Progress::NeedsDryRun)
+}
+
+fn progress(object: &ObjectState, now: u64) -> Progress {
+    let action = object.next_action();
+    // A recreated object whose UID was never recorded must be read first, because other objects may depend on it.
+    let is_known = object.tracked.uid.is_some() || action != Verdict::Look;
+    if object.is_applied() && is_known
+        || object.needs_only_owner_marks()
+        || object.is_reconcile_disabled() && !object.needs_get
+    {
+        return Progress::Passed;
+    }
+    if object.is_in_flight || !object.is_durable {
+        return Progress::Blocked;
+    }
+    let when_due = |progress| object.retry_pending_at(now).map_or(progress, Progress::RetryAt);
+    match (action, &object.retry) {
+        // A missing permission fails the bundle with nothing changed.
+        (Verdict::Look, Some(retry)) if retry.reason == Some(Reason::Forbidden) => when_due(Progress::NeedsGet),
+        // These failures are reported for the object and do not block the others.
+        (Verdict::Look, Some(retry)) if retry.is_final || retry.reason == Some(Reason::NoSuchKind) => Progress::Passed,
+        (Verdict::Look, _) => when_due(Progress::NeedsGet),
+        (Verdict::Apply(Why::Content), _) if object.passed_preflight => Progress::Passed,
+        // The dry-run of an update starts with a GET.
+        (Verdict::Apply(Why::Content), Some(retry))
+            if matches!(retry.operation, Operation::Preflight | Operation::Get) =>
+        {
+            when_due(Progress::NeedsDryRun)
+        }
+        (Verdict::Apply(Why::Content), _) => Progress::NeedsDryRun,
+        _ => Progress::Passed,
+    }
+}
+
+/// The object's CRD or Namespace, if it is part of the bundle and not known to exist.
+fn unconfirmed_prerequisite<'a>(
+    desired: &DesiredState,
+    objects: &'a BTreeMap<Identity, ObjectState>,
+    identity: &Identity,
+) -> Option<&'a ObjectState> {
+    let namespace = desired.own_namespaces.get(&identity.namespace);
+    let namespace = namespace.map(|name| Identity {
+        kind: GroupKind::of("v1", "Namespace"),
+        namespace: String::new(),
+        name: name.clone(),
+    });
+    let prerequisites = desired.crds.get(&identity.kind).into_iter().chain(&namespace);
+    prerequisites.filter_map(|prerequisite| objects.get(prerequisite)).find(|object| object.tracked.uid.is_none())
+}
+
+impl BundleReconciler<'_> {
+    pub(super) fn preflight(&mut self, identity: &Identity) -> bool {
+        let is_admitted = self.admit();
+        if is_admitted {
+            self.begin_update(identity, UpdateMode::Preflight);
+        }
+        is_admitted
+    }
+
+    pub(super) fn dry_run(&mut self, identity: &Identity, manifest: Json, purpose: DryRunPurpose) {
+        let Some(desired_digest) = self.object(identity).map(|object| object.desired_digest) else { return };
+        let op = Op::Apply { manifest, manager: self.field_manager(), dry_run: true };
+        self.send(identity, Action::DryRun { desired_digest, purpose }, op);
+    }
+
+    /// Checks that an object could be created again before it is deleted for that: an admission policy may reject the creation too.
+    /// Returns whether the request was sent.
+    pub(super) fn dry_run_recreate(&mut self, identity: &Identity, purpose: DryRunPurpose) -> bool {
+        let Some(manifest) = self.may_act().then(|| self.manifest(identity)).flatten() else { return false };
+        self.dry_run(identity, manifest::as_new_object(self.name, identity, manifest), purpose);
+        true
+    }
+
+    pub(super) fn on_dry_run(&mut self, identity: &Identity, digest: Digest, purpose: DryRunPurpose, outcome: Outcome) {
+        // The desired state may have changed since the request.
+        let Some(object) =
+            self.object_mut(identity).filter(|object| object.desired_digest == digest && object.target.is_some())
+        else {
+            return;
+        };
+        match (purpose, outcome) {
+            // Only an explicit success allows the deletion.
+            (DryRunPurpose::Recreate(_), Outcome::Applied(_)) => {
+                (object.retry, object.recreate, object.needs_get) = (None, true, object.live().is_none());
+            }
+            (DryRunPurpose::Recreate(apply_error), other) => {
+                let mut failure = into_failure(other);
+                failure.message =
+                    format!("{apply_error}; not recreating it, because a dry-run of the creation failed: {failure}");
+                self.fail(identity, Operation::Apply, &failure);
+            }
+            (_, Outcome::Applied(_)) => pass(object),
+            (DryRunPurpose::Preflight, Outcome::Failed(failure))
+                if object.exists() && object.rejection.retry(&failure) =>
+            {
+                self.queue.push(self.name);
+            }
+            (purpose, other) => {
+                self.on_preflight_failed(identity, matches!(purpose, DryRunPurpose::Preflight), into_failure(other))
+            }
+        }
+    }
+
+    fn on_preflight_failed(&mut self, identity: &Identity, is_update: bool, mut failure: Failure) {
+        let Some(bundle) = self.bundles.get_mut(self.name) else { return };
+        let Some(object) = bundle.objects.get(identity) else { return };
+        let may_recreate =
+            is_update && object.tracked.uid.is_some() && object.policy().replacing(&identity.kind) != Replace::Never;
+        let attempts = object.retry.as_ref().map_or(0, |retry| retry.attempts) + 1;
+        match failure.reason {
+            Reason::Invalid if may_recreate => drop(self.dry_run_recreate(identity, DryRunPurpose::PreflightRecreate)),
+            Reason::Invalid | Reason::Forbidden if may_be_resolved_by_bundle(bundle, identity) => {
+                self.update_object(identity, pass)
+            }
+            Reason::Invalid | Reason::Forbidden => {
+                failure.message =
+                    format!("was rejected in the preflight dry-run: {}", with_recreate_hint(&identity.kind, &failure));
+                self.fail(identity, Operation::Preflight, &failure);
+            }
+            // All other objects in the namespace would get the same response.
+            Reason::NoSuchNamespace => {
+                let neighbours = bundle.objects.iter_mut().filter(|(other, _)| other.namespace == identity.namespace);
+                neighbours
+                    .map(|(_, object)| object)
+                    .filter(|object| object.target.is_some() && !object.is_in_flight)
+                    .for_each(pass);
+            }
+            // Inconclusive. The real apply reports these and retries.
+            Reason::NoSuchKind
+            | Reason::Terminating
+            | Reason::Quota
+            | Reason::Conflict
+            | Reason::Gone
+            | Reason::NoRoom
+            | Reason::Webhook => {
+                self.update_object(identity, pass);
+            }
+            Reason::Server if attempts >= limits::DRY_RUNS_MAX => self.update_object(identity, pass),
+            Reason::Server | Reason::Unauthorized | Reason::Throttled | Reason::Unreachable => {
+                self.fail(identity, Operation::Preflight, &failure);
+            }
+        }
+    }
+}
+
+fn pass(object: &mut ObjectState) {
+    object.passed_preflight = true;
+    object.retry.take_if(|retry| retry.operation == Operation::Preflight);
+}
+
+/// Whether a rejection may be caused by another object that the bundle changes first.
+fn may_be_resolved_by_bundle(bundle: &Bundle, identity: &Identity) -> bool {
+    let is_pending_prerequisite = |(other, object): (&Identity, &ObjectState)| {
+        !object.is_applied() && other != identity && order::leans_on(identity, other)
+    };
+    // An object that is pruned first may hold the port or host name that this one needs.
+    let frees_resource =
+        |(other, object): (&Identity, &ObjectState)| other.kind == identity.kind && object.is_pruned_first();
+    bundle.targets().any(is_pending_prerequisite) || bundle.objects.iter().any(frees_resource)
+}
+
+/// Adds the remedy to an error about an immutable field. It comes first because long messages are truncated.
+pub(super) fn with_recreate_hint(kind: &GroupKind, failure: &Failure) -> String {
+    let message = &failure.message;
+    let phrases = ["immutable", "may not change", "updates to", "can not be changed"];
+    if failure.reason != Reason::Invalid || !phrases.iter().any(|phrase| message.contains(phrase)) {
+        message.clone()
+    } else if assign::is_protected(kind) {
+        format!(
+            "this kind is never recreated, because its data would be lost; give the new object another name; {message}"
+        )
+    } else {
+        format!("annotate it drover.dev/replace: recreate to delete and recreate it; {message}")
+    }
+}

@@ -1,0 +1,278 @@
+//! Deletes obsolete objects, the objects of a removed bundle, and objects that must be recreated.
+//!
+//! Every deletion is approved by [`crate::object::prune`] right after a GET, and is sent with the UID and resourceVersion of that
+//! response as preconditions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto_model::annotations::Replace;
+use proto_model::assign::Entry;
+use proto_model::{Identity, ObjectProblem, Permit};
+
+use super::BundleReconciler;
+use crate::ledger::inventory::Former;
+use crate::object::contents::Contents;
+use crate::object::diff::Sight;
+use crate::object::order::Stage;
+use crate::object::prune::{self, Others, Request, Verdict, Warrant};
+use crate::port::{Live, Op, Outcome};
+use crate::reconcile::bundle_state::{Bundle, Plan, Step};
+use crate::reconcile::object_state::ObjectState;
+use crate::reconcile::permit::{self, PruneAction, PruneScope};
+use crate::reconcile::request::{Action, into_failure};
+use crate::reconcile::{dependencies, ownership};
+use crate::retry_state::{Operation, RetryState};
+
+impl BundleReconciler<'_> {
+    pub(super) fn reconcile_removal(&mut self, permit: &Permit) {
+        self.cancel_delete_hooks_if_kept(permit);
+        // Orphaning deletes nothing, so it need not wait for dependents.
+        let dependent = dependencies::blocking_removal(self.bundles, self.ledger, self.name).filter(|_| !permit.orphan);
+        let Some(bundle) = self.bundles.get_mut(self.name) else { return };
+        let may_proceed = dependent.is_none();
+        bundle.problems = dependent.into_iter().collect();
+        bundle.may_prune = false;
+        bundle.is_pruning = !bundle.objects.is_empty();
+        if !bundle.is_running_delete_hooks() {
+            let had_targets = bundle.targets().next().is_some();
+            bundle.plan = Plan::None;
+            bundle.objects.values_mut().for_each(|object| (object.target, object.recreate) = (None, false));
+            if had_targets {
+                bundle.objects.keys().for_each(|identity| self.queue.claims_changed(identity));
+                ownership::invalidate_transfers(self.bundles, self.queue, self.now);
+            }
+        }
+        if may_proceed && self.run_delete_hooks(permit) {
+            let steps = self.prune_steps(permit, PruneScope::All);
+            self.execute(steps);
+        }
+    }
+
+    /// First reads all obsolete objects, then checks the permit once for all of them, then deletes them in reverse stage order.
+    pub(super) fn prune_steps(&mut self, permit: &Permit, scope: PruneScope) -> Vec<Step> {
+        self.untrack_objects_claimed_by_others();
+        ownership::find_new_owners(self.bundles, self.queue, self.env.store, self.name);
+        let (now, budget, used) = (self.now, self.requests.step_budget(), self.permit_used());
+        let Some(bundle) = self.bundle_mut() else { return Vec::new() };
+        bundle.is_pruning = bundle.has_obsolete_objects();
+        let new_owners = bundle.new_owners.take().unwrap_or_default();
+        // `orphan` is also set on the assignment of a bundle that was orphaned and assigned again before this spoke saw the removal.
+        let action_for = |identity: &Identity, object: &ObjectState| {
+            PruneAction::of(object, new_owners.get(identity), permit.orphan)
+        };
+        let stage_of = |identity: &Identity, object: &ObjectState| Stage::of(&identity.kind, object.tracked.order);
+        let (mut steps, mut all_confirmed, mut last_stage) = (Vec::new(), true, None);
+        for (identity, object) in bundle.objects.iter_mut().filter(|(_, object)| scope.includes(object)) {
+            let is_confirmed = object.live().is_some() && object.tracked.uid.is_some() && object.is_durable;
+            let action = action_for(identity, object);
+            if action == PruneAction::Delete {
+                all_confirmed &= is_confirmed;
+                last_stage = last_stage.max(Some(stage_of(identity, object)));
+            } else if let PruneAction::Transfer(new_owner) = action {
+                wait_for_transfer(object, identity, new_owner, now);
+            }
+            let is_blocked = object.is_in_flight || !object.is_durable || steps.len() >= budget;
+            if is_blocked || action == PruneAction::Orphan && wait_while_disabled(object, is_confirmed, now) {
+                continue;
+            }
+            let is_transfer = matches!(action, PruneAction::Transfer(_));
+            match object.retry.as_ref().filter(|retry| retry.retry_at > now) {
+                // The transfer may have completed. A failed GET, however, still backs off.
+                Some(retry) if is_transfer && object.needs_get && retry.operation == Operation::Delete => {
+                    steps.push(Step::Get(identity.clone()));
+                }
+                Some(retry) => bundle.timer.wake_at(retry.retry_at),
+                None if action == PruneAction::Orphan => steps.push(Step::Orphan(identity.clone())),
+                None if object.needs_get || !is_confirmed => steps.push(Step::Get(identity.clone())),
+                None => {}
+            }
+        }
+        // The GETs above run even if the permit is exceeded: objects that are already gone no longer count against it.
+        if all_confirmed
+            && last_stage.is_some()
+            && check_permit(bundle, permit, used, &new_owners, |object| scope.includes(object))
+        {
+            bundle.may_prune = true;
+            let due = bundle.objects.iter().filter(|(identity, object)| {
+                let is_idle = !object.is_in_flight && !object.needs_get && object.retry_pending_at(now).is_none();
+                let is_deleted = scope.includes(object) && action_for(identity, object) == PruneAction::Delete;
+                is_idle && is_deleted && Some(stage_of(identity, object)) == last_stage
+            });
+            for (identity, object) in due.take(budget.saturating_sub(steps.len())) {
+                let is_terminating = object.live().is_some_and(|live| live.deleting.is_some());
+                steps.push(if is_terminating { Step::Get(identity.clone()) } else { Step::Delete(identity.clone()) });
+            }
+        }
+        bundle.new_owners = Some(new_owners);
+        steps
+    }
+
+    /// An obsolete shared object that another bundle claims leaves this inventory and stays in the cluster.
+    fn untrack_objects_claimed_by_others(&mut self) {
+        let objects = self.bundles.get(self.name).into_iter().flat_map(|bundle| &bundle.objects);
+        let claimed = objects.filter(|(identity, object)| {
+            let is_obsolete = object.target.is_none() && identity.kind.is_shared() && !object.is_in_flight;
+            is_obsolete && self.owners().claimants(identity).any(|other| other != self.name)
+        });
+        for identity in claimed.map(|(identity, _)| identity.clone()).collect::<Vec<_>>() {
+            self.untrack(&identity);
+        }
+    }
+
+    /// Returns whether deletions must wait: the pending change, or a lost entry that the hub will resend, may want the objects.
+    pub(super) fn defer_deletions(&mut self) -> bool {
+        let must_wait = self.env.store.has_pending_change() || !self.ledger.lost.is_empty();
+        if must_wait {
+            self.queue.wait_for_commit(self.name);
+        }
+        must_wait
+    }
+
+    /// Deletes an object that was just read, if the prune rules allow it.
+    pub(super) fn try_delete(&mut self, identity: &Identity, live: &Live, contents: Option<&Contents>) {
+        if self.ledger.is_suspended(self.name) || self.defer_deletions() {
+            return;
+        }
+        let (Some(verdict), Some(object)) = (self.verdict(identity, live, contents), self.object(identity)) else {
+            return;
+        };
+        match verdict {
+            Verdict::Survey | Verdict::Delete { .. } if !self.may_act() => {}
+            Verdict::Survey => self.list_contents(live),
+            Verdict::Delete { uid, resource_version } => {
+                // `replace: orphan` keeps the object's dependents for its successor.
+                let orphan = object.needs_recreate() && object.policy().replacing(&identity.kind) == Replace::Orphan;
+                let op = Op::Delete {
+                    identity: identity.clone(),
+                    version: object.tracked.version.clone(),
+                    uid,
+                    resource_version,
+                    orphan,
+                };
+                self.send(identity, Action::Delete, op);
+            }
+            Verdict::Gone | Verdict::Release => {
+                let lost_marks = live.owners.is_empty() && !live.deleting && object.has_uid(&live.uid);
+                if object.needs_recreate() && (object.tracked.former.is_some() || lost_marks) {
+                    // Only a marked object may be deleted, and the apply that would mark it is the one that is rejected.
+                    self.add_owner_marks(live);
+                } else if object.target.is_none() {
+                    self.untrack(identity);
+                } else {
+                    self.update_object(identity, |object| (object.needs_get, object.recreate) = (true, false));
+                    self.block(
+                        identity,
+                        Operation::Apply,
+                        "cannot be recreated: it no longer has this bundle's owner marks".into(),
+                        false,
+                    );
+                }
+            }
+            Verdict::Keep => self.remove_owner_marks(live),
+            Verdict::Wait(message) => self.block(identity, Operation::Delete, message, false),
+            Verdict::Refuse(message) => self.block(identity, Operation::Delete, message, true),
+        }
+    }
+
+    fn verdict(&self, identity: &Identity, live: &Live, contents: Option<&Contents>) -> Option<Verdict> {
+        let (bundle, object, owners) = (self.bundles.get(self.name)?, self.object(identity)?, self.owners());
+        let justification = match self.ledger.entries.get(self.name)? {
+            _ if self.has_desired_state() && object.needs_recreate() => Warrant::Recreate,
+            _ if self.has_desired_state() && object.needs_cleanup() => Warrant::Finished,
+            // A change may have arrived during the GET.
+            _ if !bundle.may_prune => return None,
+            Entry::Run(assignment) => {
+                Warrant::Complete { is_named: object.target.is_some(), permit: &assignment.permit }
+            }
+            Entry::Remove(permit) => Warrant::Tombstone { permit },
+        };
+        let (needed_by, is_claimed) = owners.needed_by(self.name, identity, live).unzip();
+        let new_owner = if object.target.is_none() { owners.new_owner(self.name, identity) } else { None };
+        Some(prune::judge(&Request {
+            owner: owners.owner(self.name),
+            identity,
+            tracked: Some(&object.tracked),
+            live: Some(live),
+            warrant: justification,
+            wishes: *object.policy(),
+            others: Others { needed_by, is_claimed: is_claimed.unwrap_or(false), heir: new_owner },
+            contents,
+        }))
+    }
+
+    /// Looks for objects outside the inventories that deleting a Namespace or CRD would also delete.
+    fn list_contents(&mut self, live: &Live) {
+        // Objects that are about to be orphaned must survive, so they count as foreign.
+        let is_orphaned = |object: &ObjectState| {
+            object.target.is_none() && PruneAction::of(object, None, false) == PruneAction::Orphan
+        };
+        let objects = self.bundles.all_objects().filter(|(_, object)| !is_orphaned(object));
+        let inventoried = Arc::new(objects.filter_map(|(_, object)| object.tracked.uid.clone()).collect());
+        let op = Op::Contents { of: live.identity.clone(), inventoried };
+        self.send(&live.identity, Action::ListContents(Box::new(live.clone())), op);
+    }
+
+    pub(super) fn on_contents(&mut self, live: &Live, outcome: Outcome) {
+        match outcome {
+            _ if self.object(&live.identity).is_none() => {}
+            Outcome::Contents(contents) => self.try_delete(&live.identity, live, Some(&contents)),
+            other => self.fail(&live.identity, Operation::Delete, &into_failure(other)),
+        }
+    }
+
+    pub(super) fn on_deleted(&mut self, identity: &Identity, outcome: Outcome) {
+        // A deletion for the sake of recreation is not reported.
+        if outcome == Outcome::Deleted && self.object(identity).is_none_or(|object| object.target.is_none()) {
+            self.env.recorder.count_deletion(self.name, self.now);
+        }
+        let Some(object) = self.object_mut(identity) else { return };
+        // Finalizers can delay an accepted deletion, and a failed one may mean that the object changed.
+        object.needs_get = true;
+        if outcome == Outcome::Deleted {
+            (object.was_deleted, object.retry) = (object.target.is_none(), None);
+        } else {
+            let operation = object.pending_operation();
+            self.fail(identity, operation, &into_failure(outcome));
+        }
+    }
+}
+
+/// Returns whether the permit covers the selected objects, and reports a problem if it does not.
+pub(super) fn check_permit(
+    bundle: &mut Bundle,
+    permit: &Permit,
+    used: u64,
+    new_owners: &BTreeMap<Identity, String>,
+    is_selected: impl Fn(&ObjectState) -> bool,
+) -> bool {
+    let Err(message) = permit::check(bundle, permit, used, new_owners, is_selected) else { return true };
+    bundle.problems.push(ObjectProblem { object: None, is_final: true, message });
+    false
+}
+
+/// Returns whether orphaning has to wait because reconciliation of the object is disabled. The watch shows when that ends.
+fn wait_while_disabled(object: &mut ObjectState, is_confirmed: bool, now: u64) -> bool {
+    let must_wait = is_confirmed && object.is_reconcile_disabled() && !object.needs_get;
+    if must_wait {
+        object.retry = Some(RetryState::blocked(None, Operation::Delete, prune::HANDS_OFF.into(), false, "", now));
+    } else {
+        object.retry.take_if(|retry| retry.message == prune::HANDS_OFF);
+    }
+    must_wait
+}
+
+/// The new owner signals when it has taken the object, so the object is only polled at the longest interval.
+fn wait_for_transfer(object: &mut ObjectState, identity: &Identity, new_owner: &str, now: u64) {
+    if object.needs_get || object.retry_pending_at(now).is_some() {
+        return;
+    }
+    // An object that this bundle never applied may not be its to transfer, and then the new owner may never touch it.
+    let is_unproven = object.tracked.uid.is_none() || object.tracked.former == Some(Former::People);
+    object.needs_get = object.retry.is_some() || object.observed == Sight::Foreign || is_unproven;
+    let message = format!("goes over to bundle {new_owner}, which has not taken it yet");
+    object.retry = Some(RetryState {
+        is_final: false,
+        ..RetryState::blocked(None, Operation::Delete, message, true, &identity.name, now)
+    });
+}

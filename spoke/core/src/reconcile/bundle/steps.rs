@@ -1,0 +1,162 @@
+//! Computes the next steps for a bundle's desired objects, stage by stage. Sends no requests.
+
+use proto_model::variant::Drift;
+use proto_model::{Identity, limits};
+
+use super::preflight;
+use crate::object::diff::{Sight, Verdict, Why};
+use crate::reconcile::bundle_state::{Bundle, DesiredState, Plan, Step, Timer};
+use crate::reconcile::object_state::ObjectState;
+
+pub(super) struct StepInputs {
+    pub(super) now: u64,
+    pub(super) drift: Drift,
+    /// New content may be applied. Drift is corrected regardless.
+    pub(super) may_apply: bool,
+    pub(super) may_create_namespace: bool,
+    /// The maximum number of steps to compute.
+    pub(super) budget: usize,
+    /// The targets are delete hooks, which run before anything is pruned.
+    pub(super) is_removal: bool,
+}
+
+/// Returns the steps in order, and whether objects annotated `prune: first` must be pruned before new content is applied.
+pub(super) fn compute(bundle: &mut Bundle, inputs: &StepInputs) -> (Vec<Step>, bool) {
+    let Plan::Ready(desired) = &bundle.plan else { return (Vec::new(), false) };
+    let (mut steps, mut may_apply) = (Vec::new(), inputs.may_apply);
+    if may_apply && !bundle.has_started_writing {
+        (steps, may_apply) = preflight::steps(desired, &bundle.objects, &mut bundle.timer, inputs.now, inputs.budget);
+    }
+    // Such an object holds a port or a volume that its successor needs.
+    let blocks_apply = |(identity, object): (&Identity, &ObjectState)| {
+        // An object of an unknown kind may turn out to be desired.
+        let may_be_desired = || desired.unknown_kinds.keys().any(|kind| kind.kind == identity.kind);
+        // Waiting for a transfer could deadlock, because the new owner may depend on this bundle.
+        let is_transferred = || bundle.new_owners.as_ref().is_some_and(|owners| owners.contains_key(identity));
+        object.is_pruned_first() && !may_be_desired() && !is_transferred()
+    };
+    let must_prune_first = may_apply && !inputs.is_removal && bundle.objects.iter().any(blocks_apply);
+    may_apply &= !must_prune_first;
+    let (mut stage, mut all_finished, mut all_healthy) = (None, true, true);
+    for (identity, object) in desired.in_order(&bundle.objects) {
+        if steps.len() >= inputs.budget {
+            break;
+        }
+        let Some(target) = &object.target else { continue };
+        if let Some(previous) = stage.replace(target.stage).filter(|previous| *previous != target.stage) {
+            may_apply &= all_finished && (all_healthy || !target.stage.is_after_border(&previous));
+        }
+        // An operator who disables reconciliation of an object accepts that later stages proceed without it.
+        let is_applied = object.is_applied() || object.is_reconcile_disabled() || object.is_idle_hook();
+        let is_skipped_hook = inputs.is_removal && object.is_reconcile_disabled();
+        all_finished &= is_applied && !object.blocks_next_stage(identity);
+        all_healthy &= is_applied && object.is_healthy() || is_skipped_hook;
+        steps.extend(next_step(identity, object, may_apply, inputs.drift, inputs.now, &mut bundle.timer));
+    }
+    if inputs.may_create_namespace && !desired.namespace_exists {
+        create_namespace_first(desired, &mut steps, &mut bundle.timer, inputs.now);
+    }
+    (steps, must_prune_first && desired.unknown_kinds.is_empty())
+}
+
+/// Replaces applies in the bundle's namespace with the creation of that namespace.
+fn create_namespace_first(desired: &DesiredState, steps: &mut Vec<Step>, timer: &mut Timer, now: u64) {
+    let Some(namespace) = &desired.namespace else { return };
+    let count = steps.len();
+    steps.retain(|step| !matches!(step, Step::Apply(identity, _) if identity.namespace == *namespace));
+    match &desired.namespace_retry {
+        _ if steps.len() == count => {}
+        Some(retry) if retry.retry_at > now => timer.wake_at(retry.retry_at),
+        _ if desired.is_creating_namespace => {}
+        _ => steps.push(Step::CreateNamespace(namespace.clone())),
+    }
+}
+
+/// Whether the object's own state still calls for a step that was queued earlier.
+pub(super) fn is_still_due(step: &Step, object: &ObjectState, drift: Drift, now: u64) -> bool {
+    if let Step::Preflight(_) = step {
+        return preflight::is_due(object, now);
+    }
+    step.identity().and_then(|identity| next_step(identity, object, true, drift, now, &mut Timer::default())).as_ref()
+        == Some(step)
+}
+
+/// Returns the object's next step, or sets the timer if the step is not due yet.
+fn next_step(
+    identity: &Identity,
+    object: &ObjectState,
+    may_apply: bool,
+    drift: Drift,
+    now: u64,
+    timer: &mut Timer,
+) -> Option<Step> {
+    if object.is_in_flight || !object.is_durable {
+        return None;
+    }
+    if let Some(at) = object.retry_pending_at(now) {
+        timer.wake_at(at);
+        return None;
+    }
+    if object.is_reconcile_disabled() && !object.needs_get {
+        return None;
+    }
+    let action = object.next_action();
+    if (object.recreate || object.needs_cleanup())
+        && object.live().is_some()
+        && !object.needs_get
+        && action != Verdict::Going
+    {
+        return Some(Step::Delete(identity.clone()));
+    }
+    let reason = match action {
+        // Poll a terminating object, in case the watch does not report its deletion.
+        Verdict::Going if object.retry.is_some() => return Some(Step::Get(identity.clone())),
+        Verdict::Look if may_apply || object.tracked.uid.is_some() => return Some(Step::Get(identity.clone())),
+        Verdict::Apply(Why::Content) if may_apply => Why::Content,
+        Verdict::Apply(reason @ (Why::Drifted | Why::Missing)) if drift != Drift::Report => reason,
+        _ => return None,
+    };
+    // Someone else may have created the object since it was found missing.
+    if object.observed == Sight::Absent && now.saturating_sub(object.absent_at) >= limits::ABSENT_MILLIS {
+        return Some(Step::Get(identity.clone()));
+    }
+    let calls_services = object.target.as_ref().is_some_and(|target| !target.calls.is_empty());
+    match reason {
+        Why::Content if object.is_stale_hook() => Some(Step::Delete(identity.clone())),
+        Why::Content if calls_services && !object.endpoints_ready && !object.exists() => {
+            Some(Step::CheckEndpoints(identity.clone()))
+        }
+        Why::Content => Some(Step::Apply(identity.clone(), reason)),
+        // The GET identifies the competing field manager.
+        _ if object.is_contested() && object.conflict_message().is_none() => Some(Step::Get(identity.clone())),
+        _ => {
+            let at = object.drift.next_correction_at(&object.observed, &identity.name);
+            if at > now {
+                timer.wake_at(at);
+            }
+            (at <= now).then(|| Step::Apply(identity.clone(), reason))
+        }
+    }
+}
+
+/// The GETs for a bundle that must not be changed.
+pub(super) fn read_only(
+    bundle: &mut Bundle,
+    now: u64,
+    budget: usize,
+    needs_get: impl Fn(&ObjectState) -> bool,
+) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for (identity, object) in &bundle.objects {
+        let is_ours = object.is_durable && object.tracked.uid.is_some() && object.observed != Sight::Foreign;
+        if !is_ours || object.is_in_flight || !needs_get(object) {
+            continue;
+        }
+        match object.retry_pending_at(now) {
+            Some(at) => bundle.timer.wake_at(at),
+            None if steps.len() < budget => steps.push(Step::Get(identity.clone())),
+            None => break,
+        }
+    }
+    steps
+}

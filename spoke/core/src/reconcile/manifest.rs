@@ -1,0 +1,91 @@
+//! Builds the manifest that is sent to the API server for one object.
+
+use proto_model::assign::Entry;
+use proto_model::{Digest, Identity, name as names};
+use serde_json::Value as Json;
+
+use super::bundle_state::{Bundles, Plan};
+use super::ownership::Owners;
+use crate::ledger::store::LedgerStore;
+use crate::object::ignore::{self, REPLICAS};
+use crate::object::owner;
+use crate::object::target::{self, Scopes};
+use crate::port::Live;
+
+/// The bound manifest with its owner marks. Binds the whole bundle again if its cached manifests were released.
+pub(super) fn desired(
+    bundles: &mut Bundles,
+    store: &LedgerStore,
+    scopes: &Scopes,
+    name: &str,
+    identity: &Identity,
+) -> Option<Json> {
+    let bundle = bundles.get_mut(name)?;
+    let index = bundle.objects.get(identity)?.target.as_ref()?.index;
+    let Plan::Ready(desired) = &mut bundle.plan else { return None };
+    if desired.manifests.is_none() {
+        let Entry::Run(assignment) = store.ledger().entries.get(name)? else { return None };
+        desired.manifests = target::bind_all(store.contents().get(name)?, &assignment.variables, scopes).ok();
+        if let Some((run, manifests)) = bundle.hooks.run.as_ref().zip(desired.manifests.as_mut()) {
+            run.annotate(manifests);
+        }
+    }
+    let mut manifest = desired.manifests.as_ref()?.get(index)?.clone();
+    let (label, annotation) = Owners::new(bundles, store).marks(name, identity);
+    owner::mark(&mut manifest, &label, &annotation);
+    Some(manifest)
+}
+
+/// The desired manifest, adjusted so that applying it keeps the live values of ignored fields and autoscaled replicas.
+pub(super) fn for_update(
+    bundles: &mut Bundles,
+    store: &LedgerStore,
+    scopes: &Scopes,
+    name: &str,
+    identity: &Identity,
+    live: &Live,
+) -> Option<Json> {
+    let mut manifest = desired(bundles, store, scopes, name, identity)?;
+    let (Some(body), Some(settings)) = (&live.object, store.settings(name)) else { return Some(manifest) };
+    // Unlike an ignored field, a generated key is created when the live Secret lacks it.
+    let generated: Vec<String> =
+        ignore::kept_data(&manifest).filter(|pointer| body.pointer(pointer).is_some()).collect();
+    let mut pointers = ignore::pointers(&settings.ignore, identity, &manifest);
+    pointers.extend(generated.iter().map(String::as_str));
+    let object = bundles.object(name, identity)?;
+    if object.is_autoscaled == Some(true) || bundles.has_autoscaler_for(identity) {
+        pointers.insert(REPLICAS);
+        // Giving the field up before the autoscaler has written it would reset it to one.
+        if let (Some(count), Some(Json::Object(spec))) = (body.pointer(REPLICAS), manifest.get_mut("spec"))
+            && (live.owns_replicas || object.tracked.former.is_some())
+        {
+            spec.insert("replicas".into(), count.clone());
+        }
+    }
+    if pointers.is_empty() {
+        return Some(manifest);
+    }
+    Some(ignore::for_update(&manifest, body, &names::field_manager(name), &pointers))
+}
+
+/// Renames a manifest so that a dry-run treats it as a creation. A Service's IPs and node ports are removed, because the existing
+/// Service still holds them.
+pub(super) fn as_new_object(bundle: &str, identity: &Identity, mut manifest: Json) -> Json {
+    let digest = Digest::of_parts([bundle.as_bytes(), identity.name.as_bytes()]);
+    manifest["metadata"]["name"] = format!("drover-{}", digest.short()).into();
+    if identity.kind.is("", "Service")
+        && let Some(spec) = manifest.get_mut("spec").and_then(Json::as_object_mut)
+    {
+        // A headless Service must stay headless.
+        if spec.get("clusterIP").is_some_and(|address| address != "None") {
+            spec.remove("clusterIP");
+            spec.remove("clusterIPs");
+        }
+        spec.remove("healthCheckNodePort");
+        let ports = spec.get_mut("ports").and_then(Json::as_array_mut).into_iter().flatten();
+        for port in ports.filter_map(Json::as_object_mut) {
+            port.remove("nodePort");
+        }
+    }
+    manifest
+}

@@ -1,0 +1,342 @@
+//! The Kubernetes backend: brings the cluster's objects to the state that the ledger assigns.
+//!
+//! The methods of [`Reconciler`] are the whole boundary between the backend and the rest of the spoke. A backend for other targets,
+//! such as hosts, would offer the same groups of methods and reuse the lifecycle, session, ledger store and suspensions.
+//!
+//! Every response leads either to a different next step or to a wait, never to the same request again at once.
+
+mod bundle;
+mod bundle_state;
+mod dependencies;
+mod discovery;
+mod drift;
+mod inspect;
+mod inventories;
+mod live_diff;
+mod manifest;
+mod object_state;
+mod ownership;
+mod permit;
+mod queue;
+mod recovery;
+mod report;
+mod request;
+mod scheduler;
+mod watches;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::annotations::Prune;
+use proto_model::{Identity, Report};
+
+use crate::backend::Env;
+use crate::context::Context;
+use crate::ledger::Ledger;
+use crate::ledger::inventory::{Inventory, Spent};
+use crate::ledger::store::Commit;
+use crate::ledger::suspension::CLUSTER;
+use crate::object::diff::Sight;
+use crate::port::{Failure, Marked, Observation, Outcome, Write};
+use bundle::BundleReconciler;
+use bundle_state::{Bundle, Bundles};
+use discovery::Discovery;
+use inspect::Inspector;
+use inventories::InventoryWriter;
+pub use live_diff::AskPolicy;
+use live_diff::LiveDiff;
+use ownership::Owners;
+use queue::WorkQueue;
+use recovery::InventoryRecovery;
+use request::Request;
+use scheduler::RequestScheduler;
+use watches::Watches;
+
+#[derive(Default)]
+pub(crate) struct Reconciler {
+    bundles: Bundles,
+    queue: WorkQueue,
+    requests: RequestScheduler,
+    discovery: Discovery,
+    watches: Watches,
+    recovery: InventoryRecovery,
+    inventories: InventoryWriter,
+    live_diff: LiveDiff,
+    changed_reports: BTreeSet<String>,
+}
+
+/// Changes of the desired state.
+impl Reconciler {
+    /// Starts over from the stored inventories. Only the diff policy is kept; responses to earlier requests will be ignored.
+    pub(crate) fn on_ledger_loaded(&mut self, ledger: &Ledger, inventories: BTreeMap<String, Inventory>) {
+        let mut bundles = Bundles::default();
+        bundles.extend(inventories.into_iter().map(|(name, inventory)| (name, Bundle::from_inventory(inventory))));
+        for name in ledger.entries.keys() {
+            bundles.entry(name.clone()).or_default().generation = ledger.fence.generation;
+        }
+        let (discovery, live_diff) = (Discovery::from_inventories(&bundles), LiveDiff::new(self.live_diff.policy()));
+        *self = Self { bundles, discovery, live_diff, ..Self::default() };
+        self.watches.invalidate();
+        self.enqueue_all();
+    }
+
+    /// `ledger` is the state after the commit.
+    pub(crate) fn on_commit(&mut self, ledger: &Ledger, commit: &Commit, now: u64) {
+        for name in &commit.forgotten {
+            match self.bundles.get_mut(name) {
+                // The hub never knew about these objects: the cluster left the fleet and rejoined.
+                Some(bundle) if !bundle.objects.is_empty() => bundle.unassign(),
+                _ => drop(self.bundles.remove(name)),
+            }
+            self.requests.forget_bundle(name);
+        }
+        self.discovery.forget_unused_scopes(&self.bundles);
+        dependencies::record_for_removal(&mut self.bundles, &mut self.queue, ledger, commit, now);
+        let (old, new) = (&commit.previous.fence, &ledger.fence);
+        let owner_changed = old.hub_id != new.hub_id || old.incarnation != new.incarnation;
+        let is_consecutive = old.generation + 1 == new.generation && old.epoch == new.epoch && !owner_changed;
+        for name in ledger.entries.keys() {
+            let is_changed = commit.changed.contains(name);
+            let bundle = self.bundles.entry(name.clone()).or_default();
+            // After skipped generations an entry may have changed and changed back, so the hub needs a new report for each bundle.
+            if is_changed || !is_consecutive {
+                bundle.generation = new.generation;
+                self.queue.push(name);
+            }
+            if is_changed || owner_changed {
+                bundle.invalidate_plan();
+            }
+            if is_changed {
+                bundle.objects.values_mut().for_each(|object| object.retry = None);
+            }
+            // Resending a lost entry does not renew its permit.
+            if is_changed && !commit.previous.lost.contains_key(name) {
+                bundle.permit_usage = Spent::default();
+            }
+        }
+        self.queue.release_commit_waiters();
+    }
+
+    pub(crate) fn on_change_rejected(&mut self) {
+        self.queue.release_commit_waiters();
+    }
+
+    /// `scope` is a full bundle name or [`CLUSTER`].
+    pub(crate) fn on_suspension_changed(&mut self, scope: &str, now: u64) {
+        // A suspended bundle does not hand its objects over.
+        ownership::invalidate_transfers(&mut self.bundles, &mut self.queue, now);
+        for (_, bundle) in self.bundles.iter_mut().filter(|(name, _)| scope == CLUSTER || *name == scope) {
+            // An operator may have recreated missing objects by hand.
+            bundle.objects.values_mut().for_each(|object| object.needs_get |= object.observed == Sight::Absent);
+        }
+        if scope == CLUSTER { self.enqueue_all() } else { self.queue.push(scope) }
+    }
+
+    pub(crate) fn enqueue_all(&mut self) {
+        self.queue.push_all(self.bundles.keys());
+    }
+}
+
+/// Reconciliation, and responses from the cluster.
+impl Reconciler {
+    /// Reconciles all bundles that are due, until each is finished, waiting or throttled.
+    pub(crate) fn reconcile(&mut self, env: &mut Env<'_>) {
+        while let Some((id, outcome)) = self.requests.next_withheld() {
+            self.on_response(env, id, outcome);
+        }
+        self.recovery.poll(env);
+        for (name, bundle) in self.bundles.iter_mut() {
+            if bundle.timer.fire(env.cx.now()) {
+                self.queue.push(name);
+            }
+        }
+        for name in self.queue.take_continuations() {
+            if !self.bundle(env, &name).continue_queued_steps() {
+                self.queue.push(&name);
+            }
+        }
+        while self.queue.has_work() || self.resume_throttled(env) {
+            self.plan_queued(env);
+            for name in self.queue.take() {
+                self.reconcile_bundle(env, &name);
+            }
+        }
+    }
+
+    pub(crate) fn on_response(&mut self, env: &mut Env<'_>, id: u64, outcome: Outcome) {
+        let Some(request) = self.requests.finish(id) else { return };
+        if let Some(name) = request.bundle().filter(|_| !request.is_diff()) {
+            let has_queued_steps = self.bundles.get(name).is_some_and(|bundle| !bundle.queued_steps.is_empty());
+            if has_queued_steps && request.is_routine(&outcome) {
+                self.queue.push_continuation(name);
+            } else {
+                self.queue.push(name);
+            }
+        }
+        let Self { bundles, queue, requests, discovery, live_diff, .. } = self;
+        match request {
+            Request::Discover { kind, previous } => {
+                discovery.on_discovered(bundles, queue, &kind, previous, outcome, env.cx.now())
+            }
+            Request::ListApiServices { kind, .. } => discovery.on_api_services(&kind, outcome),
+            Request::Diff(comparison) => live_diff.on_response(env, bundles, requests, discovery, comparison, outcome),
+            Request::CreateNamespace { bundle } => self.bundle(env, &bundle).on_namespace_created(outcome),
+            Request::Object { bundle, identity, action } => {
+                self.bundle(env, &bundle).on_response(&identity, action, outcome)
+            }
+        }
+    }
+
+    pub(crate) fn on_watch_event(&mut self, env: &mut Env<'_>, event: Observation) {
+        if env.lifecycle.is_ready()
+            && let Some(healthy) = self.watches.on_event(env, &mut self.bundles, &mut self.queue, event)
+        {
+            self.discovery.on_became_healthy(&mut self.bundles, &mut self.queue, &healthy, env.cx.now());
+        }
+    }
+
+    /// Returns whether the inventories are now known to be complete.
+    pub(crate) fn on_scan_result(&mut self, env: &mut Env<'_>, result: Result<Marked, Failure>) -> bool {
+        let Some(is_complete) = self.recovery.on_result(env, &mut self.bundles, &mut self.queue, result) else {
+            return false;
+        };
+        self.watches.invalidate();
+        is_complete
+    }
+
+    pub(crate) fn update_watches(&mut self, cx: &mut Context) {
+        self.watches.update(cx, &self.bundles);
+    }
+
+    pub(crate) fn stop_watches(&mut self, cx: &mut Context) {
+        self.watches.stop(cx);
+    }
+
+    pub(crate) fn next_wake(&self, ledger: &Ledger) -> Option<u64> {
+        let bundles = self.bundles.values().filter_map(|bundle| bundle.timer.deadline());
+        bundles.chain(self.live_diff.deadline()).chain(self.recovery.next_wake(ledger)).min()
+    }
+
+    fn bundle<'a>(&'a mut self, env: &'a mut Env<'_>, name: &'a str) -> BundleReconciler<'a> {
+        let Self { bundles, queue, requests, discovery, watches, .. } = self;
+        BundleReconciler::new(name, env.reborrow(), bundles, queue, requests, discovery, watches)
+    }
+
+    /// Plans all queued bundles before any of them acts, because bundles that share an object must know of each other.
+    fn plan_queued(&mut self, env: &mut Env<'_>) {
+        for name in self.queue.snapshot() {
+            self.bundle(env, &name).plan();
+        }
+        for identity in self.queue.take_changed_claims() {
+            // All claimants of a shared object apply the same owner annotation.
+            let claimants: Vec<String> =
+                Owners::new(&self.bundles, env.store).claimants(&identity).map(str::to_owned).collect();
+            for name in claimants {
+                self.bundle(env, &name).update_desired_digest(&identity);
+            }
+            ownership::choose_writer(&mut self.bundles, &mut self.queue, env.store, &identity, env.cx.now());
+        }
+    }
+
+    fn reconcile_bundle(&mut self, env: &mut Env<'_>, name: &str) {
+        self.bundle(env, name).reconcile();
+        let is_scan_pending = self.recovery.is_first_scan_pending(env.store.ledger());
+        if report::refresh(env, &mut self.bundles, &mut self.queue, &self.watches, name, is_scan_pending) {
+            self.changed_reports.insert(name.to_owned());
+        }
+    }
+
+    /// Offers free capacity to one throttled bundle. Returns `false` if there is no capacity or no such bundle.
+    fn resume_throttled(&mut self, env: &mut Env<'_>) -> bool {
+        let Some(name) = self.requests.begin_turn(env.lifecycle) else { return false };
+        if !self.bundle(env, &name).continue_queued_steps() {
+            self.reconcile_bundle(env, &name);
+        }
+        self.requests.end_turn();
+        true
+    }
+}
+
+/// Persistence of inventories.
+impl Reconciler {
+    /// Whether a change may be written now. It may assign an object again that a request in flight deletes or takes from its bundle.
+    pub(crate) fn allows_commit(&self) -> bool {
+        !self.requests.deletes_in_flight() && !self.requests.transfers_in_flight(&self.bundles)
+    }
+
+    pub(crate) fn owns_objects(&self, name: &str) -> bool {
+        self.bundles.get(name).is_some_and(|bundle| !bundle.objects.is_empty())
+    }
+
+    pub(crate) fn inventories_due_at(&self) -> Option<u64> {
+        self.bundles.values().filter_map(inventories::deadline).min()
+    }
+
+    pub(crate) fn take_due_inventories(&mut self, ledger: &Ledger, now: u64) -> Write {
+        self.inventories.take_due(&mut self.bundles, &self.requests, ledger, now)
+    }
+
+    pub(crate) fn take_all_inventories(&mut self) -> Write {
+        self.inventories.take_all(&mut self.bundles)
+    }
+
+    pub(crate) fn on_inventories_written(&mut self, is_durable: bool, now: u64) {
+        self.inventories.on_written(&mut self.bundles, &mut self.queue, is_durable, now);
+    }
+}
+
+/// Status and live diffs.
+impl Reconciler {
+    pub(crate) fn report(&self, name: &str) -> Option<&Report> {
+        self.bundles.get(name)?.report.as_ref()
+    }
+
+    pub(crate) fn reports(&self) -> impl Iterator<Item = &Report> + Clone {
+        self.bundles.values().filter_map(|bundle| bundle.report.as_ref())
+    }
+
+    pub(crate) fn take_changed_reports(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.changed_reports)
+    }
+
+    /// The objects in a bundle's inventory, each with its prune policy.
+    pub(crate) fn prune_policies(&self, name: &str) -> BTreeMap<Identity, Prune> {
+        let objects = self.bundles.get(name).into_iter().flat_map(|bundle| &bundle.objects);
+        objects.map(|(identity, object)| (identity.clone(), object.policy().prune)).collect()
+    }
+
+    pub(crate) fn inspect<'a>(&'a self, ledger: &'a Ledger) -> Inspector<'a> {
+        Inspector::new(&self.bundles, &self.watches, ledger)
+    }
+
+    /// Why the inventories are incomplete; empty if no scan has failed.
+    pub(crate) fn recovery_error(&self) -> String {
+        self.recovery.error()
+    }
+
+    pub(crate) fn set_diff_policy(&mut self, policy: AskPolicy) {
+        self.live_diff.set_policy(policy);
+    }
+
+    /// Answers a diff that has run out of time, then starts the one with the given id and bundle.
+    pub(crate) fn poll_diff(&mut self, env: &mut Env<'_>, request: Option<(u64, String)>) {
+        self.live_diff.poll(env, &self.bundles, &mut self.requests, request);
+    }
+
+    pub(crate) fn cancel_diff(&mut self) {
+        self.live_diff.cancel();
+    }
+}
+
+#[cfg(test)]
+impl Reconciler {
+    /// The number of entries in all collections, for leak checks.
+    pub(crate) fn size(&self) -> usize {
+        let objects: usize = self.bundles.values().map(|bundle| bundle.objects.len()).sum();
+        let components = [self.queue.size(), self.requests.size(), self.discovery.size(), self.watches.size()];
+        objects + self.changed_reports.len() + components.iter().sum::<usize>()
+    }
+
+    pub(crate) fn insert_object(&mut self, name: &str, identity: Identity) {
+        self.bundles.entry(name.to_owned()).or_default().objects.insert(identity, Default::default());
+    }
+}

@@ -1,0 +1,433 @@
+//! The desired, recorded and observed state of one object, and the status that follows from them.
+
+use proto_model::annotations::{Prune, Replace};
+use proto_model::{Digest, Health, Identity, Wishes, limits, name as names};
+
+use super::drift::DriftHistory;
+use crate::ledger::inventory::{Former, Tracked};
+use crate::object::diff::{self, Seen, Sight, Verdict, Why};
+use crate::object::health::Checks;
+use crate::object::hook_run::Role;
+use crate::object::leftover_fields::Rejection;
+use crate::object::target::Target;
+use crate::object::{manual_fields, order};
+use crate::port::{FieldPath, Live};
+use crate::retry_state::{Operation, RetryState};
+
+#[derive(Debug, Default)]
+pub(super) struct ObjectState {
+    /// `None` if the object is obsolete, that is, no longer in the desired state.
+    pub(super) target: Option<Target>,
+    /// Digest of the desired manifest, its owner marks and its ignore rules.
+    pub(super) desired_digest: Digest,
+    /// The inventory entry.
+    pub(super) tracked: Tracked,
+    /// The stored inventory has that entry. Until then the object is not touched.
+    pub(super) is_durable: bool,
+    /// The entry was loaded from the ledger, so an earlier process may have acted on it.
+    pub(super) is_from_ledger: bool,
+
+    pub(super) observed: Sight,
+    /// When a GET last found no object.
+    pub(super) absent_at: u64,
+    /// The watch run that last reported the object.
+    pub(super) seen_in_run: Option<u32>,
+    pub(super) needs_get: bool,
+    /// The object changed while a request was in flight, so the response may be stale.
+    pub(super) changed_in_flight: bool,
+    /// The next GET, if no watch covers the object.
+    pub(super) poll_at: Option<u64>,
+    pub(super) is_in_flight: bool,
+    /// An apply was sent and its result is unknown, so the object may exist.
+    pub(super) apply_sent: bool,
+    pub(super) read_since_apply: bool,
+    pub(super) retry: Option<RetryState>,
+
+    /// The preflight dry-run succeeded or was inconclusive.
+    pub(super) passed_preflight: bool,
+    /// An immutable field changed, so the object must be deleted and created again.
+    pub(super) recreate: bool,
+    /// We deleted it, or an earlier process may have. It counts against the permit once it is gone.
+    pub(super) was_deleted: bool,
+    /// A create-only object that already existed without our marks and is left as it is.
+    pub(super) is_preexisting: bool,
+    /// Whether an autoscaler outside all bundles targets it. `None` until checked.
+    pub(super) is_autoscaled: Option<bool>,
+    pub(super) storage_class: StorageClassCheck,
+    /// The Services that this webhook configuration calls have endpoints, or the wait timed out.
+    pub(super) endpoints_ready: bool,
+    pub(super) endpoint_wait_since: Option<u64>,
+    /// When to stop waiting for a controller to write the first status.
+    pub(super) status_deadline: Option<u64>,
+    pub(super) rejection: Rejection,
+    /// Fields were claimed so that the next apply removes them.
+    pub(super) has_claimed_fields: bool,
+    pub(super) drift: DriftHistory,
+    /// The field manager that caused the current drift.
+    pub(super) changed_by: Option<String>,
+    pub(super) overridden: Override,
+}
+
+/// Whether another bundle's manifest for a shared object is applied instead of this bundle's. Holds the status message.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum Override {
+    #[default]
+    None,
+    Confirmed(String),
+    /// The other bundle applied the object and has not been planned yet.
+    Possible(String),
+}
+
+/// For a Pending PersistentVolumeClaim: whether its StorageClass really waits for the first consumer.
+#[derive(Debug)]
+pub(super) struct StorageClassCheck {
+    /// Why the claim is Progressing. `None` if it waits for a consumer or the class cannot be read.
+    pub(super) message: Option<String>,
+    /// When to read the class. `None` while a read is in flight or once the result is final.
+    pub(super) due_at: Option<u64>,
+}
+
+impl Default for StorageClassCheck {
+    fn default() -> Self {
+        Self { message: Some("is Pending; checking its StorageClass".into()), due_at: Some(0) }
+    }
+}
+
+/// Queries.
+impl ObjectState {
+    pub(super) fn live(&self) -> Option<&Seen> {
+        if let Sight::Live(live) = &self.observed { Some(live) } else { None }
+    }
+
+    pub(super) fn has_uid(&self, uid: &str) -> bool {
+        self.tracked.uid.as_deref() == Some(uid)
+    }
+
+    /// Whether the bundle owns a live object, as far as is known.
+    pub(super) fn exists(&self) -> bool {
+        self.tracked.uid.is_some() && !matches!(self.observed, Sight::Absent | Sight::Foreign)
+    }
+
+    /// Like [`Self::exists`], but false if an object with another UID was seen, which may be another bundle's.
+    pub(super) fn exists_with_tracked_uid(&self) -> bool {
+        self.exists() && self.live().is_none_or(|live| self.has_uid(&live.uid))
+    }
+
+    /// The bundle from which the object is being transferred.
+    pub(super) fn previous_bundle(&self) -> Option<&str> {
+        if let Some(Former::Bundle(name)) = &self.tracked.former { Some(name) } else { None }
+    }
+
+    /// The desired policy annotations or, for an obsolete object, the last applied ones.
+    pub(super) fn policy(&self) -> &Wishes {
+        self.target.as_ref().map_or(&self.tracked.wishes, |target| &target.wishes)
+    }
+
+    pub(super) fn retry_pending_at(&self, now: u64) -> Option<u64> {
+        self.retry.as_ref().map(|retry| retry.retry_at).filter(|at| *at > now)
+    }
+
+    /// The operation that brings the object to its desired state.
+    pub(super) fn pending_operation(&self) -> Operation {
+        if self.target.is_some() { Operation::Apply } else { Operation::Delete }
+    }
+
+    /// Whether the desired state was applied or needs no apply.
+    pub(super) fn is_applied(&self) -> bool {
+        self.tracked.applied == Some(self.desired_digest)
+            || self.is_created_once()
+            || self.has_completed_and_vanished()
+            || self.is_overridden()
+            || self.is_idle_hook() && self.observed == Sight::Absent
+    }
+
+    pub(super) fn has_outdated_content(&self) -> bool {
+        self.tracked.applied.is_some_and(|applied| applied != self.desired_digest)
+    }
+
+    /// Whether a Job ran with the desired content and was removed. A change of owner marks alone does not run it again.
+    fn has_completed_and_vanished(&self) -> bool {
+        self.observed == Sight::Absent
+            && !self.apply_sent
+            && self.tracked.finished.is_some()
+            && self.target.as_ref().is_some_and(|target| self.tracked.finished_content == Some(target.content))
+    }
+
+    fn is_create_only(&self) -> bool {
+        self.target.as_ref().is_some_and(|target| target.wishes.create_only)
+    }
+
+    /// Whether a create-only object exists and is therefore never updated.
+    fn is_created_once(&self) -> bool {
+        let is_ours = self.live().is_some() && self.tracked.uid.is_some() && self.tracked.former.is_none();
+        self.is_create_only() && (self.is_preexisting || is_ours)
+    }
+
+    /// Whether a create-only object is being taken over, which changes only its owner marks.
+    pub(super) fn needs_only_owner_marks(&self) -> bool {
+        self.is_create_only() && self.tracked.former.is_some() && self.live().is_some()
+    }
+
+    fn is_overridden(&self) -> bool {
+        self.overridden != Override::None && self.live().is_some() && self.tracked.uid.is_some()
+    }
+
+    /// The reason to report the bundle as Waiting: its manifest was never applied, and the other bundle's is not known yet.
+    pub(super) fn unconfirmed_override(&self) -> Option<&str> {
+        let Override::Possible(message) = &self.overridden else { return None };
+        (self.is_overridden() && self.tracked.applied != Some(self.desired_digest)).then_some(message)
+    }
+
+    /// Whether the live object is annotated `drover.dev/reconcile: disabled`.
+    pub(super) fn is_reconcile_disabled(&self) -> bool {
+        self.live().is_some_and(|live| live.hands_off)
+    }
+
+    /// Whether the object is blocked because it has another owner. `observed` is no guide, because the watch overwrites it.
+    pub(super) fn is_blocked_by_owner(&self) -> bool {
+        let is_blocked = self.retry.as_ref().is_some_and(|retry| retry.operation == Operation::Get);
+        is_blocked && self.target.is_some() && self.tracked.uid.is_none()
+    }
+
+    /// Whether the object is pruned before the new objects are applied.
+    pub(super) fn is_pruned_first(&self) -> bool {
+        self.target.is_none() && self.tracked.wishes.prune == Prune::First
+    }
+
+    pub(super) fn needs_recreate(&self) -> bool {
+        self.recreate && self.target.is_some() || self.is_stale_hook()
+    }
+
+    pub(super) fn is_idle_hook(&self) -> bool {
+        self.target.as_ref().is_some_and(|target| target.role == Role::Idle)
+    }
+
+    /// Whether the live object is from an earlier run, and must be deleted before this run creates it again.
+    pub(super) fn is_stale_hook(&self) -> bool {
+        let (Some(target), Some(live)) = (&self.target, self.live()) else { return false };
+        let may_recreate = target.wishes.replace == Some(Replace::Recreate) && !live.is_kept && !self.is_applied();
+        may_recreate && matches!(&target.role, Role::Active(run) if live.hook_run.as_ref() != Some(run))
+    }
+
+    /// Whether the object has completed and its delete policy asks for its deletion.
+    pub(super) fn needs_cleanup(&self) -> bool {
+        let policy = self.policy();
+        let is_requested =
+            self.tracked.finished.is_some_and(|ok| if ok { policy.delete_succeeded } else { policy.delete_failed });
+        is_requested && self.target.is_some() && self.is_applied() && self.live().is_some()
+    }
+
+    pub(super) fn next_action(&self) -> Verdict {
+        self.action(self.needs_get)
+    }
+
+    fn action(&self, needs_get: bool) -> Verdict {
+        match diff::verdict(self.desired_digest, &self.tracked, &self.observed, needs_get) {
+            Verdict::Look if self.is_preexisting && !needs_get => Verdict::Settled,
+            Verdict::Apply(Why::Content) if self.has_completed_and_vanished() => Verdict::Settled,
+            Verdict::Apply(Why::Content | Why::Drifted) if self.is_created_once() || self.is_overridden() => {
+                Verdict::Settled
+            }
+            Verdict::Apply(_) if self.is_idle_hook() && self.observed == Sight::Absent => Verdict::Settled,
+            Verdict::Settled if self.is_strict() && self.manual_fields().next().is_some() => {
+                Verdict::Apply(Why::Drifted)
+            }
+            action => action,
+        }
+    }
+
+    pub(super) fn is_drifted(&self) -> bool {
+        matches!(self.action(false), Verdict::Apply(Why::Drifted | Why::Missing)) || self.has_only_manual_drift()
+    }
+
+    /// Whether another field manager keeps reverting the fields that are drifted now.
+    pub(super) fn is_contested(&self) -> bool {
+        self.drift.is_repeated(&self.observed) && self.next_action() == Verdict::Apply(Why::Drifted)
+    }
+
+    pub(super) fn conflict_message(&self) -> Option<&str> {
+        self.drift.conflict_message(&self.observed)
+    }
+
+    pub(super) fn is_strict(&self) -> bool {
+        self.target.as_ref().is_some_and(|target| target.is_strict)
+    }
+
+    /// Fields that were set with kubectl and that the bundle neither sets nor ignores.
+    pub(super) fn manual_fields(&self) -> impl Iterator<Item = &FieldPath> {
+        let (fields, ignored) = match (self.live(), &self.target) {
+            (Some(live), Some(target)) if !target.wishes.create_only => (&*live.manual_fields, &*target.ignored),
+            _ => (&[][..], &[][..]),
+        };
+        fields.iter().filter(|path| !ignored.iter().any(|pointer| manual_fields::is_covered(path, pointer)))
+    }
+
+    pub(super) fn has_only_manual_drift(&self) -> bool {
+        self.manual_fields().next().is_some() && !self.drift.has_conflict() && self.action(false) == Verdict::Settled
+    }
+
+    /// Whether the next apply would give up `spec.replicas`, which resets it to one.
+    pub(super) fn drops_replicas(&self) -> bool {
+        self.live().is_some_and(|live| live.owns_replicas)
+            && self.target.as_ref().is_some_and(|target| !target.sets_replicas)
+    }
+
+    /// The StorageClass of a PersistentVolumeClaim that appears to wait for its first consumer.
+    pub(super) fn pending_storage_class(&self) -> Option<&str> {
+        self.live()?.assessment.class.as_deref()
+    }
+
+    /// The health of the live object, whichever content it has, and the reason.
+    pub(super) fn health(&self) -> (Health, &str) {
+        match &self.observed {
+            _ if self.is_preexisting || self.is_idle_hook() => (Health::Healthy, ""),
+            Sight::Unknown => (Health::Unknown, "has not been observed since the spoke started"),
+            Sight::Foreign => (Health::Degraded, ""),
+            Sight::Live(live) if self.tracked.awaits_status && live.assessment.lacks_status => {
+                (Health::Progressing, "is waiting for its controller to write a status")
+            }
+            Sight::Live(live) => match (&self.storage_class.message, &self.overridden) {
+                (Some(message), _) if self.pending_storage_class().is_some() => (Health::Progressing, message),
+                (_, Override::Confirmed(message) | Override::Possible(message))
+                    if live.assessment.message.is_empty() =>
+                {
+                    (live.assessment.health, message)
+                }
+                _ => (live.assessment.health, &live.assessment.message),
+            },
+            Sight::Absent => match self.tracked.finished {
+                Some(true) => (Health::Healthy, ""),
+                Some(false) => (Health::Degraded, "failed and was deleted; change it in Git to run it again"),
+                None => (Health::Progressing, "is missing"),
+            },
+        }
+    }
+
+    pub(super) fn is_healthy(&self) -> bool {
+        self.health().0 == Health::Healthy
+    }
+
+    /// CRDs and APIServices must be Healthy, not just applied, before the next stage starts.
+    pub(super) fn blocks_next_stage(&self, identity: &Identity) -> bool {
+        (order::is_definition(&identity.kind) || order::is_api_service(&identity.kind)) && !self.is_healthy()
+    }
+}
+
+/// State transitions.
+impl ObjectState {
+    /// Records a live object from a response, unless a newer version is already known.
+    pub(super) fn observe(&mut self, live: &Live, bundle: &str, checks: &Checks) {
+        let new = Seen::of(live, &names::field_manager(bundle), &self.observed, checks);
+        if !self.live().is_some_and(|known| known.uid == new.uid && known.resource_version > new.resource_version) {
+            self.observed = Sight::Live(new);
+        }
+    }
+
+    /// Resets everything that was learned about the previous desired state. Returns whether the digest changed.
+    pub(super) fn set_desired_digest(&mut self, digest: Digest) -> bool {
+        if std::mem::replace(&mut self.desired_digest, digest) == digest {
+            return false;
+        }
+        self.retry = None;
+        self.recreate = false;
+        self.is_autoscaled = None;
+        self.storage_class = StorageClassCheck::default();
+        self.passed_preflight = false;
+        self.is_preexisting = false;
+        self.endpoints_ready = false;
+        self.endpoint_wait_since = None;
+        self.rejection = Rejection::default();
+        self.drift.reset();
+        true
+    }
+
+    /// Records the UID of a live object with our marks. Returns whether the inventory changed.
+    pub(super) fn record_uid(&mut self, uid: &str) -> bool {
+        // The object was replaced, for example by a restore, so the record of the last apply does not describe it.
+        if self.target.is_some() && self.tracked.uid.is_some() && !self.has_uid(uid) {
+            self.forget_instance();
+        }
+        if self.tracked.uid.is_some() {
+            return false;
+        }
+        self.tracked.uid = Some(uid.to_owned());
+        self.clear_completion();
+        true
+    }
+
+    /// Drops the UID of a deleted object before it is recreated. If the response to the creation is lost, the new object can then be
+    /// recognized by its marks. Returns whether the inventory changed.
+    pub(super) fn forget_deleted_uid(&mut self) -> bool {
+        let had_uid = self.observed == Sight::Absent && self.tracked.uid.take().is_some();
+        if had_uid {
+            self.tracked.former = None;
+            self.is_durable = false;
+        }
+        had_uid
+    }
+
+    /// Forgets the tracked object after another with the same name replaced it.
+    pub(super) fn forget_instance(&mut self) {
+        self.recreate = false;
+        self.tracked.uid = None;
+        self.tracked.applied = None;
+        self.tracked.managed = None;
+        self.clear_completion();
+    }
+
+    pub(super) fn clear_completion(&mut self) {
+        self.tracked.finished = None;
+        self.tracked.finished_content = None;
+    }
+
+    pub(super) fn complete(&mut self, has_succeeded: bool) {
+        self.tracked.finished = Some(has_succeeded);
+        self.tracked.finished_content = self.target.as_ref().map(|target| target.content);
+    }
+
+    /// Records the result of a Job that has finished with the desired content. Returns whether the inventory changed.
+    pub(super) fn record_completion(&mut self) -> bool {
+        let Some(live) = self.live() else { return false };
+        // An object that is deleted on failure must not run again because of that deletion.
+        let has_failed = self.policy().delete_failed && live.assessment.health == Health::Degraded;
+        let result = live.assessment.finished.or(has_failed.then_some(false));
+        let Some(has_succeeded) = result.filter(|_| self.is_applied() && self.tracked.finished != result) else {
+            return false;
+        };
+        self.complete(has_succeeded);
+        // The result must be durable before the cleanup.
+        self.is_durable &= !self.needs_cleanup();
+        true
+    }
+
+    /// A Job with a TTL that disappeared while it was not watched counts as succeeded. Its result is unknown, and running it again
+    /// could do harm.
+    pub(super) fn assume_completion_if_expired(&mut self, watch_run: Option<u32>) {
+        let was_watched = self.seen_in_run.is_some() && self.seen_in_run == watch_run;
+        let has_ttl = self.target.as_ref().is_some_and(|target| target.expires);
+        let existed =
+            self.tracked.uid.is_some() && self.tracked.applied == Some(self.desired_digest) && !self.apply_sent;
+        if has_ttl && existed && !was_watched && self.tracked.finished.is_none() {
+            self.complete(true);
+        }
+    }
+
+    /// After an apply, waits for the first status of a new or changed custom resource that has a status subresource.
+    pub(super) fn begin_status_wait(&mut self, applied: &Live, is_new: bool, now: u64) {
+        if !applied.has_status || !self.live().is_some_and(|live| live.assessment.lacks_status) {
+            self.tracked.awaits_status = false;
+        } else if is_new {
+            self.tracked.awaits_status = true;
+            self.status_deadline = Some(now + limits::STATUS_WAIT_MILLIS);
+        }
+    }
+
+    /// Returns the deadline, or `None` if the wait has ended. It times out because not every controller writes a status, and starts
+    /// over after a restart.
+    pub(super) fn poll_status_wait(&mut self, now: u64) -> Option<u64> {
+        let deadline = self.status_deadline.unwrap_or(now + limits::STATUS_WAIT_MILLIS);
+        self.tracked.awaits_status = now < deadline && self.live().is_none_or(|live| live.assessment.lacks_status);
+        self.status_deadline = self.tracked.awaits_status.then_some(deadline);
+        self.status_deadline
+    }
+}

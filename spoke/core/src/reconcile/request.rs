@@ -1,0 +1,147 @@
+//! The purpose of each API request in flight, with the state needed to handle its response.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use proto_model::{Digest, GroupKind, Identity, Wishes, limits};
+use serde_json::Value as Json;
+
+use crate::object::diff::Why;
+use crate::object::foreign_owner::Claim;
+use crate::port::{Failure, Kind, Live, Outcome, Reason};
+use crate::retry_state::RetryState;
+
+#[derive(Debug)]
+pub(super) enum Request {
+    Discover { kind: Kind, previous: Option<RetryState> },
+    ListApiServices { bundle: String, kind: GroupKind },
+    CreateNamespace { bundle: String },
+    Diff(Comparison),
+    Object { bundle: String, identity: Identity, action: Action },
+}
+
+/// A request on behalf of one object of a bundle.
+#[derive(Debug)]
+pub(super) enum Action {
+    Get,
+    /// The GET before a deletion.
+    GetForDelete,
+    /// The GET before the owner marks are removed.
+    GetForOrphan,
+    /// The GET before a read-modify-apply.
+    GetForUpdate(UpdateMode),
+    GetStorageClass,
+    /// Lists the endpoints of the webhook Service with this index.
+    ListEndpoints(usize),
+    /// Lists one autoscaler kind; `remaining` are the kinds to try next.
+    ListAutoscalers {
+        remaining: VecDeque<Kind>,
+        then: AfterAutoscalerCheck,
+    },
+    /// Lists what a Namespace or CRD contains before it is deleted.
+    ListContents(Box<Live>),
+    /// Checks whether another deployment tool still tracks the object.
+    ListForeignOwner {
+        owner: String,
+        adoption: Adoption,
+    },
+    /// Dry-runs the manifest to compare it with the object to adopt.
+    DryRunAdoption(Box<Live>),
+    /// Dry-runs a creation to learn which live values are server defaults.
+    DryRunDefaults {
+        mode: UpdateMode,
+        live: Box<Live>,
+        manifest: Json,
+    },
+    DryRun {
+        desired_digest: Digest,
+        purpose: DryRunPurpose,
+    },
+    Apply(AppliedState),
+    PatchManagedFields(UpdateMode),
+    AddOwnerMarks,
+    RemoveOwnerMarks,
+    Delete,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UpdateMode {
+    Preflight,
+    Apply(Why),
+}
+
+#[derive(Debug)]
+pub(super) enum AfterAutoscalerCheck {
+    Update(UpdateMode, Box<Live>),
+    Adopt(Adoption),
+}
+
+#[derive(Debug)]
+pub(super) struct Adoption {
+    pub(super) live: Box<Live>,
+    /// Labels and annotations of other deployment tools that are still to be checked.
+    pub(super) foreign_owners: VecDeque<Claim>,
+}
+
+#[derive(Debug)]
+pub(super) enum DryRunPurpose {
+    Preflight,
+    /// The preflight update was invalid. Checks whether the object could be recreated instead.
+    PreflightRecreate,
+    /// A real apply failed with this message. Checks whether the object could be recreated.
+    Recreate(String),
+}
+
+/// The values to record in the inventory if an apply succeeds.
+#[derive(Debug)]
+pub(super) struct AppliedState {
+    pub(super) digest: Digest,
+    pub(super) version: String,
+    pub(super) order: i32,
+    pub(super) policy: Wishes,
+}
+
+/// One object of a live diff.
+#[derive(Debug)]
+pub(super) struct Comparison {
+    pub(super) diff_token: u64,
+    pub(super) bundle: String,
+    pub(super) identity: Identity,
+    /// `None` for the GET, and the GET's result for the dry-run that follows.
+    pub(super) live: Option<Arc<Json>>,
+}
+
+impl Request {
+    pub(super) fn bundle(&self) -> Option<&str> {
+        match self {
+            Self::Discover { .. } => None,
+            Self::ListApiServices { bundle, .. }
+            | Self::CreateNamespace { bundle }
+            | Self::Diff(Comparison { bundle, .. })
+            | Self::Object { bundle, .. } => Some(bundle),
+        }
+    }
+
+    pub(super) fn is_diff(&self) -> bool {
+        matches!(self, Self::Diff(_))
+    }
+
+    /// Whether the response is the expected one, so that it affects no other object of the bundle.
+    pub(super) fn is_routine(&self, outcome: &Outcome) -> bool {
+        let Self::Object { action, .. } = self else { return false };
+        matches!(
+            (action, outcome),
+            (Action::Apply(_) | Action::DryRun { .. }, Outcome::Applied(_)) | (Action::Get, Outcome::Got(_))
+        )
+    }
+}
+
+/// Converts an outcome that the caller did not expect into a failure.
+pub(super) fn into_failure(outcome: Outcome) -> Failure {
+    if let Outcome::Failed(failure) = outcome {
+        return failure;
+    }
+    let secs = limits::RETRY_MILLIS_MAX / 1000;
+    let message = format!("the API server's response does not match the request; retrying within {secs} s");
+    Failure { reason: Reason::Server, message, retry_after_millis: None }
+}
