@@ -82,7 +82,10 @@ fn what_differs_is_told_object_by_object() {
 fn what_cannot_be_answered_says_why() {
     let mut world = World::new();
     world.assign("main/web", Settings::default(), &[config("a", "1")]);
-    assert_eq!(world.ask(1, "main/other").unwrap().unwrap_err(), "bundle main/other was not assigned to it yet");
+    assert_eq!(
+        world.ask(1, "main/other").unwrap().unwrap_err(),
+        "the spoke has not received an assignment for bundle main/other yet"
+    );
     world.agent.set_ask_policy(AskPolicy::None);
     assert!(world.ask(2, "main/web").unwrap().unwrap_err().contains("--ask none"));
     world.restart();
@@ -97,7 +100,7 @@ fn an_ask_ends_in_time_and_with_its_session() {
     world.assign("main/web", Settings::default(), &[config("a", "1"), config("b", "1")]);
     world.is_held = true;
     assert_eq!(world.ask(1, "main/web"), None);
-    assert!(world.ask(2, "main/web").unwrap().unwrap_err().contains("another ask"));
+    assert!(world.ask(2, "main/web").unwrap().unwrap_err().contains("another diff"));
     world.pass(limits::ASK_MILLIS_MAX);
     let diff = world.answered(1).unwrap().unwrap();
     assert_eq!((diff.same, diff.unseen), (0, 2));

@@ -74,7 +74,7 @@ fn a_claim_whose_class_does_not_exist_waits_in_vain() {
     world.set_status("data", json!({"phase": "Pending"}));
     world.pass(2_000);
     let waits =
-        "Applied Progressing [PersistentVolumeClaim shop/data waits for StorageClass fast, which does not exist]";
+        "Applied Progressing [PersistentVolumeClaim shop/data is waiting for StorageClass fast, which does not exist]";
     assert_eq!(world.words("main/web"), waits);
     world.pass(60_000);
     assert_eq!(world.words("main/web"), waits);
@@ -100,8 +100,7 @@ fn a_claim_whose_class_waits_for_no_consumer_is_not_healthy_without_a_volume() {
     world.assign("main/web", Settings { namespace: Some("shop".into()), ..Settings::default() }, &[claim]);
     world.set_status("data", json!({"phase": "Pending"}));
     world.pass(2_000);
-    let waits = "Applied Progressing [PersistentVolumeClaim shop/data waits for a volume, which StorageClass fast gives at once \
-                 or not at all]";
+    let waits = "Applied Progressing [PersistentVolumeClaim shop/data is waiting for a volume, although StorageClass fast binds immediately]";
     assert_eq!(world.words("main/web"), waits);
     world.set_status("data", json!({"phase": "Bound"}));
     assert_eq!(world.words("main/web"), "Applied Healthy");

@@ -31,7 +31,7 @@ fn an_operator_goes_after_what_depends_on_it() {
     remove_both(&mut world);
     world.pass(60_000);
     assert_eq!(world.deletes(), ["delete ConfigMap shop/resource"]);
-    let says = "Removing Unknown [waits for bundle main/resources, which depends on it, to go first]";
+    let says = "Removing Unknown [waits for bundle main/resources, which depends on this bundle, to be removed first]";
     assert_eq!(world.words("main/operator"), says);
 
     // What it depended on is known after a restart as well.

@@ -96,8 +96,7 @@ fn a_fight_is_slowed_down_and_then_contested() {
     let words = world.words("main/web");
     assert_eq!(
         words,
-        "Applied Healthy drifted [ConfigMap shop/a is contested: another field manager keeps taking back what \
-         drover/main/web sets; correction pauses for 10 min]"
+        "Applied Healthy drifted [ConfigMap shop/a is contested: another field manager keeps reverting the fields set by drover/main/web; drift correction paused for 10 min]"
     );
     world.pass(limits::CONTEST_MILLIS);
     assert_eq!(applies(&mut world).len(), 1);
@@ -137,7 +136,7 @@ fn who_wins_the_fight_is_looked_up_once_and_named() {
         world.pass(10_000);
     }
     let words = world.words("main/web");
-    assert!(words.contains("field manager rival keeps taking back what drover/main/web sets"), "{words}");
+    assert!(words.contains("field manager rival keeps reverting the fields set by drover/main/web"), "{words}");
     let mut log = world.log();
     log.retain(|line| line.starts_with("get"));
     assert_eq!(log, ["get ConfigMap shop/a"]);
@@ -418,7 +417,7 @@ fn what_is_contested_stops_no_other_field() {
     }
     assert_eq!(applies(&mut world).len() as u32, limits::CORRECTIONS_MAX);
     let words = world.words("main/web");
-    assert!(words.contains("rival keeps taking back what drover/main/web sets at /data/x; correction"), "{words}");
+    assert!(words.contains("rival keeps reverting /data/x set by drover/main/web; drift correction"), "{words}");
     // Somebody else changes another field once.
     take(&mut world, &["x", "y"]);
     world.pass(10_000);

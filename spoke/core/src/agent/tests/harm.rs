@@ -50,7 +50,10 @@ fn a_policy_that_knows_no_dry_runs_and_refuses_the_write_deletes_nothing() {
     world.pass(HOUR);
     assert_eq!(world.deletes(), [""; 0]);
     let words = world.words("main/web");
-    assert!(words.contains("denied by policy images; it is not deleted to be made anew"), "{words}");
+    assert!(
+        words.contains("denied by policy images; not recreating it, because a dry-run of the creation failed"),
+        "{words}"
+    );
     // Once it can be told that it can be made, it is.
     world.failures.clear();
     world.immutable.insert("Job".into());

@@ -95,7 +95,7 @@ proptest! {
         world.pass(60_000);
         let halts = world.log().into_iter().filter(|line| line.starts_with("halt: "));
         for line in halts {
-            prop_assert!(line.contains("can't be read") && line.contains("drover-system"), "{line}");
+            prop_assert!(line.contains("cannot be read") && line.contains("drover-system"), "{line}");
         }
         // Damage alone gives no right to delete: nothing was assigned that lets anything go.
         let after: Vec<_> = world.things.keys().cloned().collect();
@@ -112,7 +112,7 @@ proptest! {
         world.pass(60_000);
         let log = world.log();
         prop_assert_eq!(log.len(), 2, "{:?}", log);
-        prop_assert!(log[1].starts_with("halt: the ledger of this cluster can't be read"), "{}", log[1]);
+        prop_assert!(log[1].starts_with("halt: the ledger of this cluster cannot be read"), "{}", log[1]);
         prop_assert!(log[1].contains("restore the records in namespace drover-system"), "{}", log[1]);
     }
 }

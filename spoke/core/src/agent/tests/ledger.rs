@@ -33,7 +33,7 @@ fn nothing_is_applied_before_the_inventory_is_durable() {
     world.send_parts(delta, &content);
     world.stores_fail = true;
     world.release();
-    assert!(world.words("main/web").contains("can't be written to the ledger: etcd is away"));
+    assert!(world.words("main/web").contains("cannot write the inventory to the ledger: etcd is away"));
     assert!(!world.log().iter().any(|line| line.starts_with("apply")));
     world.stores_fail = false;
     world.pass(5_000);
@@ -119,7 +119,7 @@ fn a_ledger_that_cannot_be_read_stops_everything() {
     world.connect();
     let log = world.log();
     assert_eq!(log.len(), 2, "{log:?}");
-    assert!(log[1].starts_with("halt: the ledger of this cluster can't be read (format 9)"));
+    assert!(log[1].starts_with("halt: the ledger of this cluster cannot be read (format 9)"));
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn without_the_lease_nothing_happens_and_afterwards_the_ledger_is_read_anew() {
     world.pass(60_000);
     let log = world.log();
     // The hub shows it as not connected: nobody looks after what it reported.
-    assert_eq!(log, ["end session: this spoke does not hold the Lease of its cluster now"]);
+    assert_eq!(log, ["end session: this spoke no longer holds the cluster's Lease"]);
     world.step(Event::Lease(true));
     assert_eq!(world.log()[..3], ["watch ", "load", "watch ConfigMap"]);
     assert_eq!(world.things.len(), 1);
@@ -202,7 +202,7 @@ fn a_search_that_could_not_list_a_kind_is_not_over() {
     world.pass(5_000);
     assert!(world.log().contains(&"recover".to_owned()));
     let told = world.agent.status(&Outside::default(), world.clock()).search_trouble;
-    assert!(told.contains("ConfigMap can't be listed (may not list configmaps)"), "{told}");
+    assert!(told.contains("cannot list ConfigMap (may not list configmaps)"), "{told}");
     assert!(world.published.last().unwrap()["cluster"].contains("may not list configmaps"));
     assert_eq!(world.things.len(), 2);
     // Neither is it over for the next process.
@@ -326,7 +326,7 @@ fn a_removal_is_not_over_before_a_lost_inventory_was_searched_for() {
     world.welcome(true);
     world.pass(60_000);
     let words = world.words("main/web");
-    assert!(words.contains("searched for by its marks first"), "{words}");
+    assert!(words.contains("scanning the cluster for its objects"), "{words}");
     assert!(world.report("main/web").variant.is_some());
     world.is_search_held = false;
     world.restart();

@@ -39,7 +39,7 @@ fn before_anything_is_known_it_says_why() {
     let status = agent.status(&outside, World::new().clock());
     assert_eq!(status.idle_because, "no answer about the lease");
     assert_eq!((status.hub.is_attached, status.hub.trouble.as_str()), (false, "refused"));
-    assert!(agent.explain(None, World::new().clock()).unwrap_err().contains("not read yet"));
+    assert!(agent.explain(None, World::new().clock()).unwrap_err().contains("not been loaded yet"));
     assert!(agent.inventory(None).is_err());
 }
 
@@ -76,7 +76,7 @@ fn each_object_says_what_it_waits_for_and_what_failed() {
     let told = explain(&world, None);
     assert_eq!(told[0], "ConfigMap shop/a Pending Healthy (etcd is away)");
     assert!(told[1].starts_with("Deployment.apps shop/d Pending"), "{told:?}");
-    assert!(told[1].ends_with("[ConfigMap shop/a comes first]"), "{told:?}");
+    assert!(told[1].ends_with("[is waiting for ConfigMap shop/a in an earlier stage]"), "{told:?}");
     assert_eq!(told.len(), 2);
     let trouble = world.agent.explain(Some("main/web"), world.clock()).unwrap()[0].objects[0].trouble.clone().unwrap();
     assert!(!trouble.is_final && trouble.attempts == 1 && trouble.retry_secs >= 1);
@@ -132,7 +132,7 @@ fn a_short_name_is_enough_where_one_bundle_has_it() {
     world.assign("other/db", Settings::default(), &[config("y", "1")]);
     assert_eq!(explain(&world, Some("db")), ["ConfigMap shop/y Applied Healthy"]);
     let unclear = world.agent.inventory(Some("web")).unwrap_err();
-    assert_eq!(unclear, "web may be main/web or other/web: give the full name");
+    assert_eq!(unclear, "bundle name web is ambiguous (main/web or other/web); use the full name");
 }
 
 #[test]

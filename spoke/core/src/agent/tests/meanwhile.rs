@@ -276,7 +276,7 @@ fn a_shared_object_is_not_said_to_be_applied_while_nobody_knows_what_its_writer_
     world.failures.insert("discover Widget".into(), failure(Reason::Quota, "later"));
     world.assign("main/one", Settings::default(), &[manifest("example.com/v1", "Widget", "w")]);
     world.assign("main/two", Settings::default(), &[namespace, config("a", "1")]);
-    let says = "is as bundle main/one made it; what that one wants now is not known yet";
+    let says = "was applied by bundle main/one, whose desired state is not known yet";
     assert_eq!(world.words("main/two"), format!("Waiting Healthy [Namespace common {says}]"));
     world.failures.clear();
     world.pass(120_000);

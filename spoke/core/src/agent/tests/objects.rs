@@ -125,7 +125,7 @@ fn a_kind_that_does_not_exist_is_waited_for() {
     world.assign("main/web", in_shop(), &[manifest("example.com/v1", "Widget", "w"), config("a", "1")]);
     assert_eq!(
         world.words("main/web"),
-        "Waiting Progressing [Widget.example.com w waits for kind Widget.example.com/v1 to exist]"
+        "Waiting Progressing [Widget.example.com w is waiting for kind Widget.example.com/v1 to exist; is its CRD installed?]"
     );
     assert!(world.things.keys().any(|identity| identity.name == "a"));
     world.failures.clear();
@@ -139,7 +139,7 @@ fn a_kind_of_kubernetes_itself_that_is_gone_is_not_promised() {
     world.failures.insert("PodSecurityPolicy.policy".into(), failure(Reason::NoSuchKind, "no such kind"));
     world.assign("main/web", in_shop(), &[manifest("policy/v1beta1", "PodSecurityPolicy", "p")]);
     let words = world.words("main/web");
-    assert!(words.contains("this Kubernetes has no PodSecurityPolicy.policy/v1beta1"), "{words}");
+    assert!(words.contains("this Kubernetes version does not serve PodSecurityPolicy.policy/v1beta1"), "{words}");
     assert!(health::is_built_in("") && health::is_built_in("apps") && health::is_built_in("storage.k8s.io"));
     assert!(!health::is_built_in("gateway.networking.k8s.io") && !health::is_built_in("example.com"));
 }
@@ -152,7 +152,7 @@ fn what_somebody_else_made_is_left_alone() {
     assert_eq!(
         world.words("main/web"),
         "Failed Progressing [final: ConfigMap shop/a exists, not ours: ConfigMap shop/a \
-         differs at /data/value; make them alike, delete it, or let the bundle take it over with `adopt: always`]"
+         differs at /data/value; make it match the manifest, delete it, or set `adopt: always`]"
     );
     assert_eq!(world.thing_mut("a").manifest["data"]["value"], "theirs");
     assert_eq!(world.thing_mut("b").manifest["data"]["value"], "1");
@@ -284,7 +284,7 @@ fn of_two_texts_of_a_shared_object_one_is_in_force_and_nobody_fights() {
     assert!(!world.log().iter().any(|line| line.starts_with("apply")), "they fight");
     assert_eq!(world.thing_mut("common").manifest["metadata"]["labels"]["level"], "high");
     assert_eq!(world.words("main/one"), "Applied Healthy");
-    let says = "is as bundle main/one wants it; this bundle's text differs, and is applied once that one lets go";
+    let says = "uses the manifest of bundle main/one; this bundle's manifest differs and will be applied when main/one no longer includes the object";
     assert_eq!(world.words("main/two"), format!("Applied Healthy [Namespace common {says}]"));
 
     // The same after a restart, and with a new text of who does not write.
@@ -335,8 +335,8 @@ fn an_invalid_job_is_made_anew_and_another_kind_is_not() {
     assert!(!world.log().iter().any(|line| line.starts_with("delete")));
     assert_eq!(
         world.words("main/web"),
-        "Failed Progressing [final: ConfigMap shop/a refused beforehand, in a dry-run: annotate it drover.dev/replace: \
-         recreate to have it made anew; field is immutable]"
+        "Failed Progressing [final: ConfigMap shop/a was rejected in the preflight dry-run: annotate it drover.dev/replace: \
+         recreate to delete and recreate it; field is immutable]"
     );
 }
 
@@ -432,7 +432,7 @@ fn a_dependency_of_which_a_kind_is_missing_is_not_healthy() {
 #[test]
 fn a_status_is_waited_for_where_a_controller_writes_one() {
     let gadget = || manifest("example.com/v1", "Gadget", "g");
-    let waiting = "Applied Progressing [Gadget.example.com shop/g waits for its controller to write a status]";
+    let waiting = "Applied Progressing [Gadget.example.com shop/g is waiting for its controller to write a status]";
     let mut world = World::new();
     world.assign("main/web", in_shop(), &[gadget()]);
     assert_eq!(world.words("main/web"), waiting);

@@ -107,7 +107,7 @@ fn a_permit_with_room_to_spare_deletes_nothing_of_an_heir_that_does_not_bind() {
     world.pass(60_000);
     assert!(world.words("main/new").starts_with("Failed"), "{}", world.words("main/new"));
     assert_eq!(world.things.keys().map(|one| &*one.name).collect::<Vec<_>>(), ["a"]);
-    assert!(world.words("main/old").contains("goes over to bundle main/new"), "{}", world.words("main/old"));
+    assert!(world.words("main/old").contains("is moving to bundle main/new"), "{}", world.words("main/old"));
     world.assign("main/new", Settings::default(), &[config("a", "1")]);
     world.pass(60_000);
     assert_eq!([world.words("main/old"), world.words("main/new")], ["Applied Healthy"; 2]);

@@ -45,7 +45,7 @@ fn a_refusal_beforehand_leaves_everything_as_it_was() {
     assert!((2..=4).contains(&asked("c")), "{}", asked("c"));
     assert_eq!(
         world.words("main/web"),
-        "Failed Progressing [final: ConfigMap shop/c refused beforehand, in a dry-run: no]"
+        "Failed Progressing [final: ConfigMap shop/c was rejected in the preflight dry-run: no]"
     );
     assert_eq!(world.thing_mut("a").manifest["data"]["value"], "1");
     // The cluster changes its mind.
@@ -235,7 +235,7 @@ fn a_refusal_that_an_earlier_change_explains_is_none() {
     assert_eq!(world.words("main/web"), "Applied Healthy");
     // With the definition as it is, the refusal stands.
     world.assign("main/web", in_shop(), &[widget(3), newer]);
-    assert!(world.words("main/web").contains("refused beforehand"), "{}", world.words("main/web"));
+    assert!(world.words("main/web").contains("rejected in the preflight"), "{}", world.words("main/web"));
 }
 
 #[test]
@@ -254,7 +254,11 @@ fn what_goes_first_explains_why_its_successor_is_refused() {
     world.log();
     world.assign_with("main/web", in_shop(), &[service("new"), config("a", "2")], permit(1));
     // It does not explain what is refused of other kinds: nothing goes.
-    assert!(world.words("main/web").contains("ConfigMap shop/a refused beforehand"), "{}", world.words("main/web"));
+    assert!(
+        world.words("main/web").contains("ConfigMap shop/a was rejected in the preflight"),
+        "{}",
+        world.words("main/web")
+    );
     assert!(world.things.contains_key(&world.find("old")));
     world.failures.remove("dry-run ConfigMap shop/a");
     world.pass(limits::RETRY_MILLIS_MAX * 2);

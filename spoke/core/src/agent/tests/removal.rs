@@ -92,7 +92,7 @@ fn while_a_bundle_goes_its_variant_is_still_named() {
     world.pass(1_000);
     assert_eq!(
         world.words("main/web"),
-        "Removing Unknown [ConfigMap shop/a is being deleted and waits for finalizer \
+        "Removing Unknown [ConfigMap shop/a is being deleted and is waiting for finalizer \
          example.com/hold]"
     );
     assert_eq!(world.report("main/web").variant, Some(content.variant.digest()));

@@ -79,9 +79,9 @@ fn a_ledger_that_can_t_be_written_confirms_nothing_and_is_tried_again() {
     world.log();
     world.step(Event::Lease(false));
     let log = world.log();
-    assert!(log.iter().any(|line| line.starts_with("refused 8: the lease of the cluster was lost")), "{log:?}");
+    assert!(log.iter().any(|line| line.starts_with("refused 8: the cluster's Lease was lost")), "{log:?}");
     suspend(&mut world, None, HOUR);
-    assert!(world.log()[0].starts_with("refused 7: this spoke does not hold the lease"));
+    assert!(world.log()[0].starts_with("refused 7: this spoke does not hold the cluster's Lease"));
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn what_makes_no_sense_is_refused() {
     assert!(refused(&mut world, order("web", 31 * 24 * HOUR, "")).contains("at most 30 days"));
     assert!(refused(&mut world, order("web", HOUR, "a\nb")).contains("one line"));
     let resume = refused(&mut world, Order::Resume { bundle: Some("web".into()) });
-    assert_eq!(resume, "main/web is not suspended; suspended is: nothing");
+    assert_eq!(resume, "main/web is not suspended; local suspensions: none");
 }
 
 #[test]
@@ -309,7 +309,7 @@ fn the_hub_s_suspensions_are_kept_apart_from_those_made_here() {
     assert!(writes(&mut world).is_empty());
     // It can't be ended here.
     resume(&mut world, Some("web"));
-    assert!(world.log()[0].contains("was suspended at the hub, until 2023"), "said where to end it");
+    assert!(world.log()[0].contains("was suspended at the hub until 2023"), "said where to end it");
     // One that was made here goes on when the hub ends its own, and the hub hears of it.
     suspend(&mut world, Some("web"), 2 * HOUR);
     world.pass(limits::REPORT_MILLIS_MIN);

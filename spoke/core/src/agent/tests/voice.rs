@@ -32,7 +32,7 @@ fn told(world: &mut World) -> Vec<String> {
 #[test]
 fn what_changes_is_told_once() {
     let mut world = web();
-    assert_eq!(told(&mut world), ["Applied on status: main/web: all 2 objects are as assigned"]);
+    assert_eq!(told(&mut world), ["Applied on status: main/web: all 2 objects are applied"]);
     world.pass(3_600_000);
     assert!(told(&mut world).is_empty());
     world.restart();
@@ -43,7 +43,7 @@ fn what_changes_is_told_once() {
     world.pass(limits::NOTE_GATHER_MILLIS);
     assert_eq!(
         told(&mut world),
-        ["Applied on status: main/web: all 1 objects are as assigned", "Deleted on status: main/web: deleted 1 object"]
+        ["Applied on status: main/web: all 1 objects are applied", "Deleted on status: main/web: deleted 1 object"]
     );
 }
 
@@ -58,9 +58,8 @@ fn a_correction_is_told_on_the_object_with_who_made_it_needed() {
     assert_eq!(
         told(&mut world),
         [
-            "DriftCorrected on ConfigMap shop/a uid: was changed (field manager kubectl-edit wrote last), and was put \
-             back as assigned (bundle main/web)",
-            "DriftCorrected on ConfigMap shop/b uid: was missing, and was made again as assigned (bundle main/web)",
+            "DriftCorrected on ConfigMap shop/a uid: had drifted (last modified by field manager kubectl-edit) and has been restored (bundle main/web)",
+            "DriftCorrected on ConfigMap shop/b uid: was missing and has been recreated (bundle main/web)",
         ]
     );
 }
@@ -93,8 +92,8 @@ fn a_failure_is_told_on_the_bundle_and_on_the_object_that_is_there() {
     assert_eq!(
         told(&mut world),
         [
-            "!Failed on status: main/web: failed: ConfigMap shop/a refused beforehand, in a dry-run: a field is wrong",
-            "!Failed on ConfigMap shop/a uid: refused beforehand, in a dry-run: a field is wrong (bundle main/web)",
+            "!Failed on status: main/web: failed: ConfigMap shop/a was rejected in the preflight dry-run: a field is wrong",
+            "!Failed on ConfigMap shop/a uid: was rejected in the preflight dry-run: a field is wrong (bundle main/web)",
         ]
     );
 }
@@ -127,7 +126,7 @@ fn a_storm_is_bounded_and_what_was_left_out_is_counted() {
     world.meddle("m0");
     let after = told(&mut world);
     assert_eq!(after.len(), 1);
-    assert!(after[0].contains("more things happened to the bundle and were not told"), "{after:?}");
+    assert!(after[0].contains("earlier Events for this bundle were dropped by the rate limit"), "{after:?}");
 }
 
 #[test]
@@ -145,12 +144,12 @@ fn a_hub_that_is_gone_for_long_is_told_and_a_short_break_is_not() {
     world.pass(2 * limits::HUB_LOST_MILLIS);
     let lost = told(&mut world);
     assert_eq!(lost.len(), 1);
-    assert!(lost[0].starts_with("!HubLost on status: the hub was not reached since 2023-11-14T"), "{lost:?}");
+    assert!(lost[0].starts_with("!HubLost on status: the hub has been unreachable since 2023-11-14T"), "{lost:?}");
     assert_eq!(world.published.len(), 1);
     assert!(world.published[0]["cluster"].contains("hub, not reached since 2023-11-14T"), "{:?}", world.published);
     world.connect();
     world.pass(60_000);
-    assert_eq!(told(&mut world), ["HubBack on status: the hub is there again, after 10m"]);
+    assert_eq!(told(&mut world), ["HubBack on status: reconnected to the hub after 10m"]);
     assert!(world.published[1]["cluster"].contains("hub, attached since 2023-11-14T"), "{:?}", world.published);
 }
 

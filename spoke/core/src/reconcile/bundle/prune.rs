@@ -270,7 +270,8 @@ fn wait_for_transfer(object: &mut ObjectState, identity: &Identity, new_owner: &
     // An object that this bundle never applied may not be its to transfer, and then the new owner may never touch it.
     let is_unproven = object.tracked.uid.is_none() || object.tracked.former == Some(Former::People);
     object.needs_get = object.retry.is_some() || object.observed == Sight::Foreign || is_unproven;
-    let message = format!("goes over to bundle {new_owner}, which has not taken it yet");
+    // The same text as in `object::prune`, so that the report does not alternate between the two.
+    let message = format!("is moving to bundle {new_owner}, which has not adopted it yet");
     object.retry = Some(RetryState {
         is_final: false,
         ..RetryState::blocked(None, Operation::Delete, message, true, &identity.name, now)
