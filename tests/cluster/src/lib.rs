@@ -1,7 +1,6 @@
-//! Tests against real API servers.
+//! Fixtures and conformance cases for tests against real API servers.
 //!
-//! [`conformance`] is one list of cases that the in-memory cluster and a real API server both
-//! pass: what the rest of Drover may rely on.
+//! [`conformance`] defines the behaviour that both the in-memory cluster and a real API server must have.
 
 pub mod callee;
 pub mod conformance;

@@ -1,7 +1,6 @@
-//! A proxy before a real API server, which delays, answers itself, or holds what passes: faults
-//! that a server does not bring about on demand.
+//! A fault-injecting proxy for a real API server. It delays, drops or answers requests.
 //!
-//! It speaks plain HTTP to the spoke and TLS to the server, a connection a request.
+//! It uses plain HTTP towards the spoke and TLS towards the server, with one connection per request.
 
 use std::io::{BufRead, BufReader, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -16,7 +15,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::{Value as Json, json};
 use tests_tools::Cluster;
 
-/// The head of a request.
+/// The method and path of a request.
 #[derive(Clone, Debug)]
 pub struct Seen {
     /// `GET`, `PATCH`, …
@@ -26,66 +25,61 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// Whether it changes something for good.
+    /// Whether the request is a write other than a dry run.
     #[must_use]
     pub fn is_write(&self) -> bool {
         self.method != "GET" && !self.path.contains("dryRun=All")
     }
 
-    /// Whether it is about an object of a bundle, rather than what the spoke keeps for itself.
+    /// Whether the request is for a bundle's object, as opposed to the spoke's own state or an Event.
     #[must_use]
     pub fn is_of_a_bundle(&self) -> bool {
         !self.path.contains("/drover-system/") && !self.path.contains("/events")
     }
 
-    /// Whether its answer goes on for as long as there is something to tell.
     #[must_use]
     pub fn is_watch(&self) -> bool {
         self.path.contains("watch=true")
     }
 }
 
-/// What becomes of a request. A verdict is asked for on a thread of the request's own: it may
-/// take its time.
+/// The action to take on a request. It is chosen on the request's own thread, so the policy may block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It goes to the server, and the answer back.
+    /// Forward the request and its response.
     Pass,
-    /// It goes to the server; its answer is lost.
+    /// Forward the request and discard its response.
     Lose,
-    /// It is lost itself.
+    /// Close the connection without forwarding the request.
     Drop,
-    /// The server never sees it; this is the answer.
+    /// Send this response without forwarding the request.
     Answer(String),
 }
 
-/// Decides about each request. The second call of [`Verdict::Lose`] is the one after the answer came.
+/// Chooses the action for each request.
 pub type Judge = Arc<dyn Fn(&Seen) -> Verdict + Send + Sync>;
 
-/// A proxy that runs; its threads end with their connections.
+/// A running proxy. Its threads exit when their connections close.
 #[derive(Debug)]
 pub struct Proxy {
     kubeconfig: PathBuf,
     watches: Watches,
 }
 
-/// The connections on which somebody watches, for as long as they last.
+/// The client connections of open watches.
 type Watches = Arc<Mutex<Vec<Weak<TcpStream>>>>;
 
 struct Upstream {
     address: String,
     tls: Arc<ClientConfig>,
     judge: Judge,
-    /// Called when the answer to a lost request came.
+    /// Called after a response has been discarded.
     lost: Arc<dyn Fn(&Seen) + Send + Sync>,
     watches: Watches,
 }
 
 impl Proxy {
-    /// Starts one before a cluster, and writes a kubeconfig that leads through it.
-    ///
-    /// # Errors
-    /// No port, or no such cluster.
+    /// Starts a proxy for the cluster and writes a kubeconfig that points to it.
     pub fn start(
         cluster: &Cluster,
         kubeconfig: &Path,
@@ -111,23 +105,23 @@ impl Proxy {
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let (upstream, stream) = (upstream.clone(), Arc::new(stream));
-                // Whatever breaks, the client sees a connection that closes.
+                // On any error, the client sees a closed connection.
                 thread::spawn(move || drop(upstream.serve(&stream)));
             }
         });
         Ok(Self { kubeconfig: kubeconfig.to_owned(), watches })
     }
 
-    /// Ends every watch that runs, as a server that restarts does.
+    /// Closes all open watches, as a server restart would.
     pub fn end_watches(&self) {
         let watches = std::mem::take(&mut *self.watches.lock().unwrap_or_else(PoisonError::into_inner));
         for client in watches.iter().filter_map(Weak::upgrade) {
-            // Whoever watched may be gone.
+            // The client may have disconnected already.
             let _ = client.shutdown(Shutdown::Both);
         }
     }
 
-    /// The kubeconfig that leads through it.
+    /// The path of the kubeconfig that points to the proxy.
     #[must_use]
     pub fn kubeconfig(&self) -> PathBuf {
         self.kubeconfig.clone()
@@ -137,17 +131,17 @@ impl Proxy {
 impl Upstream {
     fn serve(&self, client: &Arc<TcpStream>) -> Result<()> {
         let (mut head, body) = read_request(BufReader::new(&**client))?;
-        let mut words = head.split_whitespace().map(str::to_owned);
-        let seen =
-            Seen { method: words.next().unwrap_or_default(), path: words.next().context("no path in a request")? };
-        let verdict = (self.judge)(&seen);
+        let mut parts = head.split_whitespace().map(str::to_owned);
+        let request =
+            Seen { method: parts.next().unwrap_or_default(), path: parts.next().context("no path in a request")? };
+        let verdict = (self.judge)(&request);
         let mut to_client = &**client;
         match verdict {
             Verdict::Drop => return Ok(()),
             Verdict::Answer(answer) => return to_client.write_all(answer.as_bytes()).context("answer"),
             Verdict::Pass | Verdict::Lose => {}
         }
-        if seen.is_watch() {
+        if request.is_watch() {
             let mut watches = self.watches.lock().unwrap_or_else(PoisonError::into_inner);
             watches.retain(|one| one.strong_count() > 0);
             watches.push(Arc::downgrade(client));
@@ -157,19 +151,19 @@ impl Upstream {
         server.write_all(head.as_bytes())?;
         server.write_all(&body)?;
         server.flush()?;
-        let mut piece = vec![0; 64 * 1024];
+        let mut buffer = vec![0; 64 * 1024];
         loop {
-            // A server that closes without a word of TLS is at its end, too.
-            let read = server.read(&mut piece).unwrap_or(0);
+            // Treat a close without a TLS close_notify as the end of the response.
+            let read = server.read(&mut buffer).unwrap_or(0);
             if read == 0 {
                 break;
             }
             if verdict == Verdict::Pass {
-                to_client.write_all(&piece[..read])?;
+                to_client.write_all(&buffer[..read])?;
             }
         }
         if verdict == Verdict::Lose {
-            (self.lost)(&seen);
+            (self.lost)(&request);
         }
         Ok(())
     }
@@ -177,12 +171,12 @@ impl Upstream {
     fn connect(&self) -> Result<StreamOwned<ClientConnection, TcpStream>> {
         let tcp = TcpStream::connect(&self.address)?;
         tcp.set_nodelay(true)?;
-        let name = ServerName::try_from("127.0.0.1").context("a name of TLS")?;
+        let name = ServerName::try_from("127.0.0.1").context("invalid TLS server name")?;
         Ok(StreamOwned::new(ClientConnection::new(self.tls.clone(), name)?, tcp))
     }
 }
 
-/// Reads a request of HTTP/1.1: its head, without `Connection` and the empty line, and its body.
+/// Reads an HTTP/1.1 request. Returns its head, without the `Connection` header and the blank line, and its body.
 pub(crate) fn read_request(mut reader: impl BufRead) -> Result<(String, Vec<u8>)> {
     let (mut head, mut length) = (String::new(), 0);
     loop {
@@ -204,7 +198,7 @@ pub(crate) fn read_request(mut reader: impl BufRead) -> Result<(String, Vec<u8>)
     Ok((head, body))
 }
 
-/// An answer with a Status, as an API server gives it.
+/// Builds an HTTP response with a Kubernetes `Status` body.
 #[must_use]
 pub fn status(code: u16, reason: &str, message: &str, headers: &str) -> String {
     let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": reason, "code": code,

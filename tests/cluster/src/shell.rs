@@ -1,4 +1,4 @@
-//! What pages tell people to type, typed.
+//! Extracts shell blocks from documentation pages and runs them.
 
 use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -11,10 +11,10 @@ use anyhow::{Context as _, Result, bail};
 use tests_tools::fleet::{WAIT, program};
 use tests_tools::{Program, process, tools};
 
-/// Printed after a block, so that its end is seen.
+/// Printed after each block to mark the end of its output.
 const MARK: &str = "--- end of block";
 
-/// The blocks of a page that are marked as shell, in order.
+/// Returns the `sh` code blocks of a Markdown page, in order.
 #[must_use]
 pub fn blocks(page: &str) -> VecDeque<String> {
     let mut blocks = VecDeque::new();
@@ -30,7 +30,7 @@ pub fn blocks(page: &str) -> VecDeque<String> {
     blocks
 }
 
-/// One shell, in which one block runs after the other. What it started ends with it.
+/// A shell that runs blocks one after another. Dropping it kills the processes it started.
 #[derive(Debug)]
 pub struct Shell {
     child: Child,
@@ -38,10 +38,6 @@ pub struct Shell {
 }
 
 impl Shell {
-    /// Starts a shell.
-    ///
-    /// # Errors
-    /// It cannot be started.
     pub fn start(mut command: Command) -> Result<Self> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
         let mut child = process::spawn(command)?;
@@ -59,20 +55,17 @@ impl Shell {
         Ok(shell)
     }
 
-    /// Runs a block; what it printed is the answer.
-    ///
-    /// # Errors
-    /// The block fails, or takes too long; what it said is in the words.
+    /// Runs a block and returns its output.
     pub fn run(&mut self, block: &str) -> Result<String> {
         let stdin = self.child.stdin.as_mut().context("no stdin")?;
-        write!(stdin, "{block}\necho '{MARK}'\n").and_then(|()| stdin.flush()).context("the shell ended")?;
+        write!(stdin, "{block}\necho '{MARK}'\n").and_then(|()| stdin.flush()).context("the shell exited")?;
         let mut text = String::new();
         loop {
             match self.lines.recv_timeout(WAIT) {
                 Ok(line) if line == MARK => return Ok(text),
                 Ok(line) => text = text + &line + "\n",
-                Err(RecvTimeoutError::Disconnected) => bail!("this failed:\n{block}\nIt said:\n{text}"),
-                Err(RecvTimeoutError::Timeout) => bail!("this takes too long:\n{block}\nIt said:\n{text}"),
+                Err(RecvTimeoutError::Disconnected) => bail!("shell block failed:\n{block}\nOutput:\n{text}"),
+                Err(RecvTimeoutError::Timeout) => bail!("shell block timed out:\n{block}\nOutput:\n{text}"),
             }
         }
     }
@@ -80,18 +73,14 @@ impl Shell {
 
 impl Drop for Shell {
     fn drop(&mut self) {
-        // The group has the hub and the spoke that blocks started.
+        // The process group includes any hub and spoke that the blocks started.
         let group = format!("-{}", self.child.id());
         let _ = Command::new("kill").args(["-KILL", "--", &group]).stderr(Stdio::null()).status();
         let _ = self.child.wait();
     }
 }
 
-/// The environment of somebody who has the programs, kubectl, helm and kustomize, and nothing else of
-/// ours.
-///
-/// # Errors
-/// A program is not built.
+/// Sets up a clean user environment with the Drover binaries, kubectl, helm and kustomize on `PATH`.
 pub fn environment(command: &mut Command, home: &Path) -> Result<()> {
     let mut folders = vec![program("drover")?];
     for tool in [Program::Kubectl, Program::Helm, Program::Kustomize] {
@@ -103,8 +92,8 @@ pub fn environment(command: &mut Command, home: &Path) -> Result<()> {
     for variable in ["XDG_CONFIG_HOME", "DROVER_CONTEXT", "DROVER_TOKEN", "KUBECONFIG", "BASH_ENV"] {
         command.env_remove(variable);
     }
-    for who in ["AUTHOR", "COMMITTER"] {
-        command.env(format!("GIT_{who}_NAME"), "Test").env(format!("GIT_{who}_EMAIL"), "test@example.com");
+    for role in ["AUTHOR", "COMMITTER"] {
+        command.env(format!("GIT_{role}_NAME"), "Test").env(format!("GIT_{role}_EMAIL"), "test@example.com");
     }
     Ok(())
 }

@@ -1,5 +1,4 @@
-//! One real cluster with a hub of its own and a real spoke: what cases about a spoke's whole life
-//! start from.
+//! A test fixture with one real cluster, its own hub and a real spoke process.
 
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -14,16 +13,12 @@ use tests_tools::{Cluster, Options};
 pub struct Site {
     /// Hub, spoke and repository.
     pub fleet: Fleet,
-    /// The cluster.
     pub cluster: Cluster,
     name: String,
 }
 
 impl Site {
-    /// Starts a cluster and a hub; no spoke yet.
-    ///
-    /// # Errors
-    /// A program fails.
+    /// Starts a cluster and a hub, but no spoke.
     pub fn start(options: Options) -> Result<Self> {
         let name = options.name.clone();
         let cluster = Cluster::start(options)?;
@@ -35,10 +30,7 @@ impl Site {
         Ok(Self { fleet, cluster, name })
     }
 
-    /// The same, with a spoke that may do everything.
-    ///
-    /// # Errors
-    /// A program fails.
+    /// Starts a cluster, a hub and a spoke with administrator permissions.
     pub fn joined(options: Options) -> Result<Self> {
         let mut site = Self::start(options)?;
         let kubeconfig = site.cluster.kubeconfig();
@@ -46,45 +38,31 @@ impl Site {
         Ok(site)
     }
 
-    /// The cluster's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Starts the spoke for the first time.
-    ///
-    /// # Errors
-    /// The hub refuses, or a program fails.
+    /// Enrols and starts the spoke, and waits until it is connected.
     pub fn join(&mut self, kubeconfig: PathBuf) -> Result<()> {
         let name = self.name.clone();
         self.fleet.join(&name, Where::Kube(kubeconfig))?;
         self.fleet.wait("the spoke is there", |status| connected(status, &name)).map(drop)
     }
 
-    /// Ends the spoke with SIGKILL, and waits until the hub knows.
-    ///
-    /// # Errors
-    /// The hub does not notice.
+    /// Kills the spoke with SIGKILL and waits until the hub reports it as disconnected.
     pub fn kill_spoke(&mut self) -> Result<()> {
         let name = self.name.clone();
         self.fleet.kill_spoke(&name);
-        self.fleet.wait("the spoke is gone", |status| !connected(status, &name)).map(drop)
+        self.fleet.wait("the spoke is disconnected", |status| !connected(status, &name)).map(drop)
     }
 
-    /// Starts the spoke again.
-    ///
-    /// # Errors
-    /// A program fails.
     pub fn start_spoke(&mut self) -> Result<()> {
         let name = self.name.clone();
         self.fleet.start_spoke(&name)
     }
 
-    /// Declares a bundle in a folder of its name; `spec` are further lines of its spec, with their indentation.
-    ///
-    /// # Errors
-    /// The disk.
+    /// Declares a bundle in a folder of the same name. `spec` holds additional, already indented lines of its spec.
     pub fn bundle(&self, name: &str, spec: &str) -> Result<()> {
         let text = format!(
             "apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {{name: {name}}}\nspec:\n  targets: [{{selector: {{}}}}]\n{spec}"
@@ -92,71 +70,49 @@ impl Site {
         self.fleet.repo.write(&format!("{name}/drover.yaml"), &text)
     }
 
-    /// Writes a manifest of a bundle.
-    ///
-    /// # Errors
-    /// The disk.
+    /// Writes a file in the repository.
     pub fn write(&self, path: &str, manifest: &str) -> Result<()> {
         self.fleet.repo.write(path, manifest)
     }
 
-    /// Removes a file or folder of the repository.
-    ///
-    /// # Errors
-    /// It is not there.
     pub fn remove(&self, path: &str) -> Result<()> {
         self.fleet.repo.git(&["rm", "-rq", path]).map(drop)
     }
 
-    /// Commits, and waits until everything is Applied and Healthy.
-    ///
-    /// # Errors
-    /// It is not in time; what is wrong is in the words.
+    /// Commits and waits until all bundles are Applied and Healthy.
     pub fn settle(&self, message: &str) -> Result<()> {
         let commit = self.fleet.repo.commit(message)?;
         let settled = self.fleet.wait_settled(&commit).map(drop);
         settled.with_context(|| format!("{message}\n{}", self.fleet.spoke_log(&self.name)))
     }
 
-    /// Waits until `drover explain` of a bundle says all of these.
-    ///
-    /// # Errors
-    /// It does not in time; what it says is in the words.
+    /// Waits until `drover explain` for the bundle prints all of `parts`.
     pub fn wait_explained(&self, bundle: &str, parts: &[&str]) -> Result<String> {
-        let mut said = String::new();
-        let waited = fleet::wait_for(&format!("explain to say {parts:?}"), || {
+        let mut output_text = String::new();
+        let waited = fleet::wait_for(&format!("drover explain to print {parts:?}"), || {
             if let Ok(text) = self.fleet.drover(&["explain", &self.name, bundle]) {
-                said = text;
+                output_text = text;
             }
-            Ok(parts.iter().all(|part| said.contains(part)))
+            Ok(parts.iter().all(|part| output_text.contains(part)))
         });
-        waited.with_context(|| format!("{said}\n{}", self.fleet.spoke_log(&self.name)))?;
-        Ok(said)
+        waited.with_context(|| format!("{output_text}\n{}", self.fleet.spoke_log(&self.name)))?;
+        Ok(output_text)
     }
 
-    /// Waits until the hub says of a bundle that its sync is this.
-    ///
-    /// # Errors
-    /// It does not in time.
+    /// Waits until the hub reports this sync state for the bundle.
     pub fn wait_sync(&self, bundle: &str, sync: &str) -> Result<Json> {
         let status = self.fleet.wait(&format!("{bundle} is {sync}"), |status| {
-            fleet::bundle(status, &self.name, bundle).is_some_and(|one| one["sync"] == sync)
+            fleet::bundle(status, &self.name, bundle).is_some_and(|item| item["sync"] == sync)
         })?;
         fleet::bundle(&status, &self.name, bundle).cloned().context("no such bundle")
     }
 
-    /// Runs kubectl; what it printed is the answer.
-    ///
-    /// # Errors
-    /// It fails.
+    /// Runs kubectl and returns its output.
     pub fn kubectl(&self, args: &[&str]) -> Result<String> {
         self.cluster.kubectl_text(args, "")
     }
 
-    /// An object, where there is one.
-    ///
-    /// # Errors
-    /// kubectl fails.
+    /// Reads an object, or returns `None` if it does not exist.
     pub fn get(&self, kind: &str, name: &str, namespace: &str) -> Result<Option<Json>> {
         let api = match kind {
             "configmap" | "secret" | "service" => Some("api/v1"),
@@ -173,68 +129,53 @@ impl Site {
         if text.trim().is_empty() { Ok(None) } else { Ok(Some(serde_json::from_str(&text)?)) }
     }
 
-    /// An object that must be there.
-    ///
-    /// # Errors
-    /// It is not.
+    /// Reads an object that must exist.
     pub fn object(&self, kind: &str, name: &str, namespace: &str) -> Result<Json> {
-        self.get(kind, name, namespace)?.with_context(|| format!("{kind} {namespace}/{name} is not there"))
+        self.get(kind, name, namespace)?.with_context(|| format!("{kind} {namespace}/{name} does not exist"))
     }
 
-    /// Waits until an object is as `is_so` says.
-    ///
-    /// # Errors
-    /// It is not in time; what it was is in the words.
+    /// Waits until the object, or its absence, matches the predicate.
     pub fn wait_object(
         &self,
-        what: &str,
+        description: &str,
         (kind, name, namespace): (&str, &str, &str),
         is_so: impl Fn(Option<&Json>) -> bool,
     ) -> Result<()> {
         let mut last = None;
-        let waited = fleet::wait_for(what, || {
+        let waited = fleet::wait_for(description, || {
             last = self.get(kind, name, namespace)?;
             Ok(is_so(last.as_ref()))
         });
         waited.with_context(|| format!("{last:#?}\n{}", self.fleet.spoke_log(&self.name)))
     }
 
-    /// `drover-spoke` beside the spoke that runs, as somebody in its pod.
-    ///
-    /// # Errors
-    /// It can't be run.
+    /// Runs a `drover-spoke` command against the running spoke, as `kubectl exec` would.
     pub fn spoke(&self, args: &[&str]) -> Result<Output> {
         let mut command = std::process::Command::new(fleet::program("drover-spoke")?);
         command.args(args).arg("--dir").arg(self.fleet.spoke_dir(&self.name));
         tests_tools::process::output(command)
     }
 
-    /// Waits until `drover-spoke status` says this.
-    ///
-    /// # Errors
-    /// It does not in time; what it says is in the words.
+    /// Waits until the output of `drover-spoke status` contains `part`.
     pub fn wait_spoke_says(&self, part: &str) -> Result<String> {
-        let mut said = String::new();
-        let waited = fleet::wait_for(&format!("the spoke to say {part:?}"), || {
-            said = String::from_utf8_lossy(&self.spoke(&["status"])?.stdout).into_owned();
-            Ok(said.contains(part))
+        let mut output_text = String::new();
+        let waited = fleet::wait_for(&format!("drover-spoke status to print {part:?}"), || {
+            output_text = String::from_utf8_lossy(&self.spoke(&["status"])?.stdout).into_owned();
+            Ok(output_text.contains(part))
         });
-        waited.with_context(|| format!("{said}\n{}", self.fleet.spoke_log(&self.name)))?;
-        Ok(said)
+        waited.with_context(|| format!("{output_text}\n{}", self.fleet.spoke_log(&self.name)))?;
+        Ok(output_text)
     }
 }
 
-/// Whether a status has the cluster connected.
+/// Whether the hub status shows the cluster as connected.
 #[must_use]
 pub fn connected(status: &Json, name: &str) -> bool {
     let all = status["clusters"].as_array().map(Vec::as_slice).unwrap_or_default();
-    all.iter().any(|one| one["cluster"] == name && one["connected"] == true)
+    all.iter().any(|item| item["cluster"] == name && item["connected"] == true)
 }
 
-/// Writes the kubeconfig of a service account of `drover-system`, made from that of the administrator.
-///
-/// # Errors
-/// There is no such account.
+/// Writes a kubeconfig for a service account in `drover-system`.
 pub fn kubeconfig_of(cluster: &Cluster, account: &str, to: &Path) -> Result<()> {
     let token = cluster.kubectl_text(["-n", "drover-system", "create", "token", account], "")?;
     let mut config = admin_config(cluster)?;
@@ -244,13 +185,9 @@ pub fn kubeconfig_of(cluster: &Cluster, account: &str, to: &Path) -> Result<()> 
     std::fs::write(to, config.to_string()).context("write a kubeconfig")
 }
 
-/// The administrator's kubeconfig.
-///
-/// # Errors
-/// kubectl fails.
 pub fn admin_config(cluster: &Cluster) -> Result<Json> {
     let text = cluster.kubectl_text(["config", "view", "--raw", "--flatten", "-o", "json"], "")?;
-    serde_json::from_str(&text).context("a kubeconfig that is no JSON")
+    serde_json::from_str(&text).context("the kubeconfig is not valid JSON")
 }
 
 /// A ConfigMap with one value.
@@ -259,14 +196,11 @@ pub fn config_map(name: &str, value: &str) -> String {
     format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata: {{key: \"{value}\"}}\n---\n")
 }
 
-/// What a field manager's entry tells: fails where it still has one.
-///
-/// # Errors
-/// The manager still owns fields of the object.
+/// Fails if the field manager still owns fields of the object.
 pub fn ensure_no_manager(object: &Json, manager: &str) -> Result<()> {
     let entries = object["metadata"]["managedFields"].as_array().cloned().unwrap_or_default();
     let names: Vec<&str> = entries.iter().filter_map(|entry| entry["manager"].as_str()).collect();
-    ensure!(!names.is_empty(), "no managed fields were asked for");
+    ensure!(!names.is_empty(), "the object was read without managedFields");
     if names.contains(&manager) {
         bail!("{manager} still has fields: {names:?}");
     }

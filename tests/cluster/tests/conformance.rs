@@ -1,4 +1,4 @@
-//! The conformance suite, on both clusters.
+//! Runs the conformance suite against the in-memory cluster and a real API server.
 
 mod memory {
     tests_cluster::conformance_cases!(tests_cluster::conformance::World::memory);
@@ -12,7 +12,7 @@ mod kube {
         helm_hooks: hooks_of_equal_weight_run_in_sequence
         day_two: replicas_survive_the_move_to_an_autoscaler
         day_two: a_port_that_was_renumbered_by_hand_is_corrected
-        day_two: fields_that_exclude_the_wanted_ones_are_removed
+        day_two: mutually_exclusive_fields_are_removed
         day_two: added_fields_are_drift_and_strict_removes_them
     }
 }

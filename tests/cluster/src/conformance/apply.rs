@@ -1,4 +1,4 @@
-//! Discovery and apply.
+//! Conformance cases for discovery and server-side apply.
 
 use proto_model::{GroupKind, Identity};
 use serde_json::json;
@@ -24,7 +24,7 @@ pub async fn kinds_and_scopes_are_discovered(world: &World) {
     }
 }
 
-pub async fn kinds_that_are_not_there_are_said_so(world: &World) {
+pub async fn unknown_kinds_are_reported(world: &World) {
     let old = Kind { version: "v1beta1".into(), ..kind("apps", "Deployment") };
     for missing in [kind("", "Nothing"), kind("nowhere.example.com", "Nothing"), old] {
         let failed = failure(world.run(Op::Discover(missing.clone())).await);
@@ -35,7 +35,7 @@ pub async fn kinds_that_are_not_there_are_said_so(world: &World) {
         assert_eq!(world.refused(&manifest).await.reason, Reason::NoSuchKind, "{missing:?}");
         let identity = Identity { kind: missing.kind.clone(), ..world.config_map_id("a") };
         let read = world.run(Op::Get { identity, version: missing.version.clone() }).await;
-        // Of a kind that is there at another version it can be told whether there is an object.
+        // If the kind is served at another version, the read uses that version.
         match missing.kind.kind.as_str() {
             "Deployment" => assert_eq!(read, Outcome::Got(None)),
             _ => assert_eq!(failure(read).reason, Reason::NoSuchKind, "{missing:?}"),
@@ -43,7 +43,7 @@ pub async fn kinds_that_are_not_there_are_said_so(world: &World) {
     }
 }
 
-pub async fn an_object_is_created_changed_and_left_alone(world: &World) {
+pub async fn apply_creates_updates_and_is_idempotent(world: &World) {
     let one = world.applied(&world.config_map("a", json!({"key": "1"}))).await;
     assert!(!one.uid.is_empty() && !one.resource_version.is_empty() && !one.deleting);
     assert_eq!(one.identity, world.config_map_id("a"));
@@ -56,41 +56,41 @@ pub async fn an_object_is_created_changed_and_left_alone(world: &World) {
     let two = world.applied(&world.config_map("a", json!({"key": "2"}))).await;
     assert_eq!(two.uid, one.uid);
     assert_ne!(two.resource_version, one.resource_version);
-    assert_eq!(two.managed, one.managed, "the same fields are ours");
+    assert_eq!(two.managed, one.managed, "the set of managed fields must not change");
     assert_eq!(world.object(&one.identity).await["data"], json!({"key": "2"}));
 }
 
-pub async fn a_field_that_is_dropped_disappears(world: &World) {
+pub async fn apply_removes_omitted_fields(world: &World) {
     let one = world.applied(&world.config_map("a", json!({"key": "1", "other": "2"}))).await;
     let two = world.applied(&world.config_map("a", json!({"key": "1"}))).await;
     assert_eq!(world.object(&one.identity).await["data"], json!({"key": "1"}));
     assert_ne!(two.managed, one.managed);
 
-    // What had a default has it again; what lay within a dropped field goes with it.
+    // An omitted field returns to its default, and its nested fields are removed with it.
     let probe = json!({"livenessProbe": {"httpGet": {"path": "/", "port": 80}}});
     let mut manifest = world.deployment("d", probe);
     manifest["spec"]["replicas"] = 0.into();
     let one = world.applied(&manifest).await;
-    let made = one.object.unwrap();
-    assert_eq!(made["spec"]["replicas"], 0);
-    assert_eq!(made.pointer("/spec/template/spec/containers/0/livenessProbe/periodSeconds"), Some(&json!(10)));
+    let created = one.object.unwrap();
+    assert_eq!(created["spec"]["replicas"], 0);
+    assert_eq!(created.pointer("/spec/template/spec/containers/0/livenessProbe/periodSeconds"), Some(&json!(10)));
     let mut manifest = world.deployment("d", json!({}));
     manifest["metadata"]["labels"]["more"] = "x".into();
-    let made = world.applied(&manifest).await.object.unwrap();
-    assert_eq!(made["spec"]["replicas"], 1);
-    assert_eq!(made.pointer("/spec/template/spec/containers/0/livenessProbe"), None);
+    let created = world.applied(&manifest).await.object.unwrap();
+    assert_eq!(created["spec"]["replicas"], 1);
+    assert_eq!(created.pointer("/spec/template/spec/containers/0/livenessProbe"), None);
 }
 
 pub async fn a_dry_run_changes_nothing(world: &World) {
     let manifest = world.config_map("a", json!({"key": "1"}));
-    let would = live(world.dry_run(&manifest).await);
-    assert_eq!(would.object.unwrap()["data"], json!({"key": "1"}));
+    let preview = live(world.dry_run(&manifest).await);
+    assert_eq!(preview.object.unwrap()["data"], json!({"key": "1"}));
     assert_eq!(world.get(&world.config_map_id("a")).await, None);
 
     let one = world.applied(&manifest).await;
-    let would = live(world.dry_run(&world.config_map("a", json!({"key": "2"}))).await);
-    assert_eq!(would.object.unwrap()["data"], json!({"key": "2"}));
-    assert_eq!(would.resource_version, one.resource_version);
+    let preview = live(world.dry_run(&world.config_map("a", json!({"key": "2"}))).await);
+    assert_eq!(preview.object.unwrap()["data"], json!({"key": "2"}));
+    assert_eq!(preview.resource_version, one.resource_version);
     assert_eq!(world.get(&one.identity).await, Some(one));
 
     let mut bad = world.deployment("d", json!({}));
@@ -112,7 +112,7 @@ pub async fn a_stale_resource_version_is_a_conflict(world: &World) {
     assert_eq!(world.object(&one.identity).await["data"], json!({"key": "2"}));
 }
 
-pub async fn a_secret_s_plain_text_becomes_data(world: &World) {
+pub async fn secret_string_data_becomes_data(world: &World) {
     let manifest = world.manifest("v1", "Secret", "s", json!({"stringData": {"key": "value"}}));
     let live = world.applied(&manifest).await;
     let object = live.object.unwrap();
@@ -124,11 +124,11 @@ pub async fn a_secret_s_plain_text_becomes_data(world: &World) {
     assert_eq!(same.managed, live.managed);
 }
 
-pub async fn an_object_of_the_cluster_s_scope_needs_no_namespace(world: &World) {
+pub async fn cluster_scoped_object_needs_no_namespace(world: &World) {
     let name = format!("role:{}", world.namespace);
     let rules = json!([{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]);
     let mut manifest = world.manifest("rbac.authorization.k8s.io/v1", "ClusterRole", &name, json!({"rules": rules}));
-    // A namespace where none belongs does no harm.
+    // The namespace of a cluster-scoped object is ignored.
     let live = world.applied(&manifest).await;
     assert_eq!(live.identity.namespace, "");
     manifest["metadata"].as_object_mut().unwrap().remove("namespace");

@@ -1,4 +1,4 @@
-//! What a namespace or a definition would take along.
+//! Conformance cases for finding the objects that deleting a namespace or CRD would also delete.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ async fn contents(cluster: &dyn Cluster, of: &Identity, inventoried: &[&str]) ->
     let op = Op::Contents { of: of.clone(), inventoried: Arc::new(inventoried) };
     match cluster.execute(op).await {
         Outcome::Contents(contents) => contents,
-        other => panic!("{of} can't be looked into: {other:?}"),
+        other => panic!("cannot list the contents of {of}: {other:?}"),
     }
 }
 
@@ -29,9 +29,12 @@ fn unlabelled(mut manifest: Json) -> Json {
     manifest
 }
 
-pub async fn a_namespace_tells_what_is_foreign_in_it(world: &World) {
+pub async fn namespace_contents_list_foreign_objects(world: &World) {
     let namespace = own_namespace(world);
-    assert!(contents(&*world.cluster, &namespace, &[]).await.is_empty(), "Kubernetes' own things do not count");
+    assert!(
+        contents(&*world.cluster, &namespace, &[]).await.is_empty(),
+        "objects that Kubernetes creates must be ignored"
+    );
     let ours = world.applied(&world.config_map("ours", json!({}))).await;
     assert!(!ours.has_status);
     let mut owned = unlabelled(world.config_map("owned", json!({})));
@@ -40,7 +43,7 @@ pub async fn a_namespace_tells_what_is_foreign_in_it(world: &World) {
     world.create(&owned).await;
     assert!(contents(&*world.cluster, &namespace, &[&ours.uid]).await.is_empty());
 
-    // Our label is no inventory, and what is owned by nobody's object is nobody's.
+    // The owner label does not replace the inventory, and a child of a foreign object is foreign too.
     let found = contents(&*world.cluster, &namespace, &[]).await;
     assert_eq!(found.foreign.len(), 2, "{found:?}");
     let mut role = unlabelled(world.manifest("rbac.authorization.k8s.io/v1", "Role", "theirs", json!({})));
@@ -53,9 +56,9 @@ pub async fn a_namespace_tells_what_is_foreign_in_it(world: &World) {
     assert!(contents(&*world.cluster, &namespace, &[&ours.uid]).await.is_empty());
 }
 
-pub async fn what_a_workload_makes_is_its_own(world: &World) {
+pub async fn workload_children_are_not_foreign(world: &World) {
     let live = world.applied(&world.deployment("d", json!({}))).await;
-    eventually("it is available", || async {
+    eventually("the Deployment is available", || async {
         let object = world.object(&live.identity).await;
         (object["status"]["availableReplicas"] == 1).then_some(())
     })
@@ -66,7 +69,7 @@ pub async fn what_a_workload_makes_is_its_own(world: &World) {
     assert!(!contents(&*world.cluster, &namespace, &[]).await.is_empty());
 }
 
-pub async fn many_objects_are_looked_through(world: &World) {
+pub async fn contents_check_reads_all_pages(world: &World) {
     let mut uids = Vec::new();
     let count = proto_model::limits::API_PAGE_OBJECTS + 5;
     for number in 0..count {
@@ -82,21 +85,21 @@ pub async fn many_objects_are_looked_through(world: &World) {
     assert_eq!(found.foreign, [world.config_map_id(&format!("c{}", count - 1))]);
 }
 
-pub async fn a_namespace_that_is_not_there_holds_nothing(world: &World) {
+pub async fn missing_namespace_is_empty(world: &World) {
     let missing = Identity { name: "not-there".into(), ..own_namespace(world) };
     assert!(contents(&*world.cluster, &missing, &[]).await.is_empty());
 }
 
-pub async fn what_cannot_be_listed_counts_as_there(world: &World) {
-    let blind = world.blind().await;
-    let found = contents(&*blind, &own_namespace(world), &[]).await;
+pub async fn unlistable_kinds_count_as_contents(world: &World) {
+    let restricted = world.blind().await;
+    let found = contents(&*restricted, &own_namespace(world), &[]).await;
     assert!(!found.is_empty());
     assert!(found.foreign.is_empty() && !found.unlisted.is_empty(), "{found:?}");
     assert!(found.say().contains("can't be listed"), "{}", found.say());
     world.see_again();
 }
 
-pub async fn a_definition_tells_whose_objects_it_has(world: &World) {
+pub async fn crd_contents_list_foreign_objects(world: &World) {
     let (definition, group) = world.definition();
     let defined = world.applied(&definition).await;
     let of = &defined.identity;
@@ -106,17 +109,19 @@ pub async fn a_definition_tells_whose_objects_it_has(world: &World) {
     let found = contents(&*world.cluster, of, &[]).await;
     assert_eq!(found.foreign, std::slice::from_ref(&widget.identity));
     assert!(contents(&*world.cluster, of, &[&widget.uid]).await.is_empty());
-    // A namespace holds it, too.
+    // The custom resource also counts as content of its namespace.
     let found = contents(&*world.cluster, &own_namespace(world), &[]).await;
     assert_eq!(found.foreign, std::slice::from_ref(&widget.identity));
 
     assert_eq!(world.delete(&defined.identity, &defined.uid).await, Outcome::Deleted);
-    // What was learnt of a kind is kept a while, until a request finds it gone.
-    eventually("the kind goes", || async {
+    // Discovery results are cached until a request finds that the kind is gone.
+    eventually("the kind is no longer served", || async {
         let get = Op::Get { identity: widget.identity.clone(), version: "v1".into() };
         matches!(world.run(get).await, Outcome::Failed(failure) if failure.reason == Reason::NoSuchKind).then_some(())
     })
     .await;
-    eventually("nothing is of it", || async { contents(&*world.cluster, of, &[]).await.is_empty().then_some(()) })
-        .await;
+    eventually("the CRD has no objects", || async {
+        contents(&*world.cluster, of, &[]).await.is_empty().then_some(())
+    })
+    .await;
 }

@@ -1,4 +1,4 @@
-//! Changes to objects that are already deployed, by Git and by people.
+//! Conformance cases for changes to deployed objects, made in Git or by hand.
 
 use proto_model::variant::{Adopt, Drift};
 use proto_model::{Identity, Settings, limits};
@@ -13,7 +13,7 @@ async fn deploy(driver: &mut Driver, manifests: &[Json]) {
     driver.until_words(FINE).await;
 }
 
-/// Lets the spoke work until an object is as wanted.
+/// Runs the spoke until the object matches the predicate.
 async fn until_object(driver: &mut Driver, world: &World, identity: &Identity, is_wanted: impl Fn(&Json) -> bool) {
     let deadline = std::time::Instant::now() + tests_tools::fleet::WAIT;
     while !is_wanted(&world.object(identity).await) {
@@ -64,7 +64,7 @@ pub async fn a_port_that_was_renumbered_by_hand_is_corrected(world: &World) {
     until_object(&mut driver, world, &identity, |service| ports(service) == [9, 80]).await;
 }
 
-pub async fn fields_that_exclude_the_wanted_ones_are_removed(world: &World) {
+pub async fn mutually_exclusive_fields_are_removed(world: &World) {
     let mut driver = Driver::new(world).await;
     let identity = world.identity("apps", "Deployment", "web");
     let from = json!({"fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.name"}});
@@ -110,7 +110,7 @@ pub async fn added_fields_are_drift_and_strict_removes_them(world: &World) {
     assert!(template["metadata"]["annotations"]["kubectl.kubernetes.io/restartedAt"].is_string());
 }
 
-pub async fn a_generated_password_that_is_in_use_is_kept(world: &World) {
+pub async fn generated_password_in_use_is_kept(world: &World) {
     let mut driver = Driver::new(world).await;
     for data in
         [json!({"password": "b2xk", "user": "b2xk"}), json!({"password": "bmV3", "user": "bmV3", "token": "bmV3"})]
@@ -123,7 +123,7 @@ pub async fn a_generated_password_that_is_in_use_is_kept(world: &World) {
     assert_eq!(secret["data"], json!({"password": "b2xk", "user": "bmV3", "token": "bmV3"}));
 }
 
-pub async fn flux_s_prune_label_on_a_live_object_keeps_it(world: &World) {
+pub async fn flux_prune_label_prevents_deletion(world: &World) {
     let mut driver = Driver::new(world).await;
     let [kept, other] = ["kept", "other"].map(|name| plain(world.config_map(name, json!({"a": "1"}))));
     deploy(&mut driver, &[kept, other.clone()]).await;

@@ -1,5 +1,4 @@
-//! A spoke's machine on a cluster of a case, with a hub of a few lines: what it decides is carried
-//! out for real.
+//! Runs the spoke's state machine against a test cluster. The driver acts as a minimal hub and executes the effects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,25 +15,25 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::World;
 
-/// The bundle of a case.
+/// The bundle that cases use by default.
 pub const BUNDLE: &str = "main/web";
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// One spoke. Its ledger is in memory: what a cluster makes of a ledger is shown elsewhere.
+/// One spoke. Its ledger is kept in memory; the `storage` cases cover ledger storage in the cluster.
 pub struct Driver {
     agent: Agent,
     cluster: Arc<dyn Cluster>,
     tell: UnboundedSender<Event>,
     told: UnboundedReceiver<Event>,
     start: Instant,
-    /// Time that was skipped, in milliseconds.
+    /// Simulated time added to the clock, in milliseconds.
     skipped: u64,
     wake: Option<u64>,
-    /// The newest reading of the ledger that was asked for.
+    /// ID of the latest ledger load request.
     load: u64,
     records: BTreeMap<String, Vec<u8>>,
     reports: BTreeMap<String, Report>,
-    /// The generation with which each bundle was assigned last.
+    /// The generation at which each bundle was last assigned.
     since: BTreeMap<String, u64>,
     answer: Option<Answer>,
     asks: u64,
@@ -44,14 +43,14 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// A spoke that is connected, welcome, and holds nothing.
+    /// Returns a spoke that is connected and has no assignments.
     pub async fn new(world: &World) -> Self {
-        let (tell, told) = unbounded_channel();
+        let (sender, receiver) = unbounded_channel();
         let mut driver = Self {
             agent: Agent::new("conformance"),
             cluster: world.another().await,
-            tell,
-            told,
+            tell: sender,
+            told: receiver,
             start: Instant::now(),
             skipped: 0,
             wake: None,
@@ -63,10 +62,10 @@ impl Driver {
             asks: 0,
             writes: Vec::new(),
             entries: BTreeMap::new(),
-            // One spoke's marks say nothing to another of the same cluster.
+            // A hub ID per case keeps spokes that share a cluster from recognising each other's owner labels.
             fence: Fence { hub_id: world.namespace.clone(), epoch: 1, incarnation: 1, generation: 0 },
         };
-        driver.begin();
+        driver.start_agent();
         driver
     }
 
@@ -76,11 +75,11 @@ impl Driver {
         std::mem::take(&mut self.writes).join(" ")
     }
 
-    fn begin(&mut self) {
+    fn start_agent(&mut self) {
         self.step(Event::Lease(true));
         self.step(Event::Started { id: self.load, records: self.records.clone(), cluster_uid: "u".into() });
         self.step(Event::Connected);
-        self.hear(ToSpoke::Welcome {
+        self.receive(ToSpoke::Welcome {
             session_token: vec![1],
             want_holding: false,
             want_reports: true,
@@ -89,11 +88,11 @@ impl Driver {
         });
     }
 
-    /// Begins anew; what was written down is lost, where it is said so.
+    /// Restarts the spoke, optionally without its ledger.
     pub async fn restart(&mut self, loses_ledger: bool) {
-        // Answers that are under way would be taken for those to later questions.
+        // Drain in-flight responses, which the new agent would match to its own request IDs.
         self.work(500).await;
-        self.carry_out(Effect::Watch(BTreeMap::new()));
+        self.execute_effect(Effect::Watch(BTreeMap::new()));
         if loses_ledger {
             self.records.clear();
             self.entries.clear();
@@ -101,10 +100,10 @@ impl Driver {
         }
         self.agent = Agent::new("conformance");
         self.reports.clear();
-        self.begin();
+        self.start_agent();
     }
 
-    /// Assigns content to the bundle; everything that it drops may go.
+    /// Assigns manifests to [`BUNDLE`] and permits all deletions.
     pub fn assign(&mut self, settings: Settings, manifests: &[Json]) {
         self.assign_all(everything(), &[(BUNDLE, settings, manifests)]);
     }
@@ -121,21 +120,20 @@ impl Driver {
             let assignment =
                 Assignment { variant: digest, variables: Variables::default(), permit: permit.clone(), rules: RULES };
             set.insert((*bundle).to_owned(), Entry::Run(assignment));
-            let bytes = packed(&variant.encode());
+            let bytes = compressed(&variant.encode());
             parts.push(ToSpoke::Variant(VariantPart { digest, base: None, bytes }));
-            let part = |body: Object| BodyPart { digest: body.digest, base: None, bytes: packed(&body.body) };
+            let part = |body: Object| BodyPart { digest: body.digest, base: None, bytes: compressed(&body.body) };
             parts.extend(bodies.into_iter().map(|body| ToSpoke::Body(part(body))));
         }
         self.change(set);
-        parts.into_iter().for_each(|part| self.hear(part));
+        parts.into_iter().for_each(|part| self.receive(part));
     }
 
-    /// Takes the bundle away.
+    /// Removes [`BUNDLE`] and permits all deletions.
     pub fn remove(&mut self) {
         self.remove_with(everything());
     }
 
-    /// Takes the bundle away, within a permit.
     pub fn remove_with(&mut self, permit: Permit) {
         self.change(BTreeMap::from([(BUNDLE.to_owned(), Entry::Remove(permit))]));
     }
@@ -148,7 +146,7 @@ impl Driver {
             self.since.insert(bundle.clone(), self.fence.generation);
         }
         self.entries.extend(set.clone());
-        self.hear(ToSpoke::Delta(Delta {
+        self.receive(ToSpoke::Delta(Delta {
             fence: self.fence.clone(),
             fence_mac: vec![1],
             base,
@@ -158,22 +156,25 @@ impl Driver {
         }));
     }
 
-    /// Lets time pass at once.
+    /// Advances the clock without sleeping.
     pub fn skip(&mut self, millis: u64) {
         self.skipped += millis;
         self.step(Event::Tick);
     }
 
-    /// Works until the report of the bundle is as wanted.
-    pub async fn until<T>(&mut self, what: &str, fits: impl FnMut(&Report) -> Option<T>) -> T {
-        self.until_of(BUNDLE, what, fits).await
+    pub async fn until<T>(&mut self, description: &str, predicate: impl FnMut(&Report) -> Option<T>) -> T {
+        self.until_of(BUNDLE, description, predicate).await
     }
 
-    /// Works until the report of a bundle is as wanted.
-    pub async fn until_of<T>(&mut self, bundle: &str, what: &str, mut fits: impl FnMut(&Report) -> Option<T>) -> T {
+    pub async fn until_of<T>(
+        &mut self,
+        bundle: &str,
+        description: &str,
+        mut predicate: impl FnMut(&Report) -> Option<T>,
+    ) -> T {
         let deadline = tokio::time::Instant::now() + PATIENCE;
         loop {
-            if let Some(found) = self.reports.get(bundle).and_then(&mut fits) {
+            if let Some(found) = self.reports.get(bundle).and_then(&mut predicate) {
                 return found;
             }
             let wait =
@@ -181,31 +182,30 @@ impl Driver {
             tokio::select! {
                 event = self.told.recv() => self.step(event.unwrap()),
                 () = tokio::time::sleep(wait) => self.step(Event::Tick),
-                () = tokio::time::sleep_until(deadline) => panic!("not in time: {what}; at last {:?}", self.reports.get(bundle)),
+                () = tokio::time::sleep_until(deadline) => panic!("timed out waiting until {description}; last report: {:?}", self.reports.get(bundle)),
             }
         }
     }
 
-    /// Works until the words of the report fit: sync, health, and the problems.
+    /// Runs the spoke until the report summary (sync, health and problems) contains `wanted`.
     pub async fn until_words(&mut self, wanted: &str) -> String {
         self.until_words_of(BUNDLE, wanted).await
     }
 
-    /// Works until the words of a bundle's report fit.
     pub async fn until_words_of(&mut self, bundle: &str, wanted: &str) -> String {
         self.until_of(bundle, wanted, |report| {
             let problems: Vec<String> = report.problems.iter().map(say).collect();
-            let words = format!("{} {} {}", report.sync, report.health, problems.join(" | "));
-            words.contains(wanted).then_some(words)
+            let summary = format!("{} {} {}", report.sync, report.health, problems.join(" | "));
+            summary.contains(wanted).then_some(summary)
         })
         .await
     }
 
-    /// Asks how the bundle is live against what is bound.
+    /// Requests a live diff of [`BUNDLE`].
     pub async fn diff(&mut self) -> BundleDiff {
         self.asks += 1;
         self.answer = None;
-        self.hear(ToSpoke::Ask { id: self.asks, bundle: BUNDLE.into() });
+        self.receive(ToSpoke::Ask { id: self.asks, bundle: BUNDLE.into() });
         let deadline = tokio::time::Instant::now() + PATIENCE;
         loop {
             if let Some(answer) = self.answer.take() {
@@ -213,11 +213,11 @@ impl Driver {
                 return answer.outcome.unwrap();
             }
             let event = tokio::time::timeout_at(deadline, self.told.recv()).await;
-            self.step(event.expect("an answer in time").unwrap());
+            self.step(event.expect("timed out waiting for the diff").unwrap());
         }
     }
 
-    /// Works for a while, whatever comes.
+    /// Processes events for a fixed time.
     pub async fn work(&mut self, millis: u64) {
         let until = tokio::time::Instant::now() + Duration::from_millis(millis);
         while let Ok(event) = tokio::time::timeout_at(until, self.told.recv()).await {
@@ -234,34 +234,34 @@ impl Driver {
         Now { mono_millis: millis, unix_millis: millis }
     }
 
-    fn hear(&mut self, message: ToSpoke) {
+    fn receive(&mut self, message: ToSpoke) {
         self.step(Event::Hub(message));
     }
 
     fn step(&mut self, event: Event) {
         for effect in self.agent.step(event, self.now()) {
-            self.carry_out(effect);
+            self.execute_effect(effect);
         }
     }
 
-    fn carry_out(&mut self, effect: Effect) {
-        let (tell, cluster) = (self.tell.clone(), self.cluster.clone());
+    fn execute_effect(&mut self, effect: Effect) {
+        let (sender, cluster) = (self.tell.clone(), self.cluster.clone());
         match effect {
             Effect::Send(ToHub::Report(report)) => {
-                // One that waited until now may still be about what was assigned before.
+                // A delayed report may still refer to the previous assignment.
                 let since = self.since.get(&report.bundle);
                 if since.is_none_or(|since| report.generation >= *since) {
                     self.reports.insert(report.bundle.clone(), report);
                 }
             }
             Effect::Send(ToHub::Answer(answer)) => self.answer = Some(answer),
-            // Answered by hand.
+            // `start_agent` supplies the ledger.
             Effect::Load { id } => self.load = id,
             Effect::Send(_) => {}
             Effect::Store { token, write } => {
                 self.records.extend(write.puts);
                 write.deletes.iter().for_each(|key| drop(self.records.remove(key)));
-                drop(tell.send(Event::Stored { token, result: Ok(()) }));
+                drop(sender.send(Event::Stored { token, result: Ok(()) }));
             }
             Effect::Execute { id, op } => {
                 match &op {
@@ -273,23 +273,23 @@ impl Driver {
                 }
                 tokio::spawn(async move {
                     let outcome = cluster.execute(op).await;
-                    drop(tell.send(Event::Done { id, outcome }));
+                    drop(sender.send(Event::Done { id, outcome }));
                 });
             }
             Effect::Recover { only } => {
-                tokio::spawn(async move { drop(tell.send(Event::Recovered(marked(&*cluster, only).await))) });
+                tokio::spawn(async move { drop(sender.send(Event::Recovered(marked(&*cluster, only).await))) });
             }
             Effect::Watch(kinds) => {
-                cluster.watch(kinds, Arc::new(move |seen: Observation| drop(tell.send(Event::Observed(seen)))));
+                cluster.watch(kinds, Arc::new(move |seen: Observation| drop(sender.send(Event::Observed(seen)))));
             }
             Effect::Tell(note) => {
                 tokio::spawn(async move {
-                    // Best effort, as in a running spoke; the case looks at what is there.
+                    // Best effort, as in a real spoke; the case checks the recorded Events.
                     let _ = cluster.tell(note).await;
                 });
             }
-            // All cases of a real cluster share the one ConfigMap.
-            Effect::Publish { .. } => drop(tell.send(Event::Published(Ok(())))),
+            // Not written, because all cases on the real cluster would share one status ConfigMap.
+            Effect::Publish { .. } => drop(sender.send(Event::Published(Ok(())))),
             Effect::Obeyed { result, .. } => drop(result.unwrap()),
             Effect::Wake { at_mono_millis } => self.wake = at_mono_millis,
             Effect::Halt { why } | Effect::EndSession { why } => panic!("{why}"),
@@ -297,12 +297,12 @@ impl Driver {
     }
 }
 
-fn say(problem: &proto_model::ObjectProblem) -> String {
+fn format_problem(problem: &proto_model::ObjectProblem) -> String {
     let object = problem.object.as_ref().map_or(String::new(), |object| format!("{object} "));
     format!("{object}{}", problem.message)
 }
 
-/// Lets everything go.
+/// A permit that allows all deletions.
 pub fn everything() -> Permit {
     let kinds = [("v1", "Namespace"), ("apiextensions.k8s.io/v1", "CustomResourceDefinition")];
     Permit {
@@ -312,6 +312,6 @@ pub fn everything() -> Permit {
     }
 }
 
-fn packed(bytes: &[u8]) -> Arc<[u8]> {
+fn compressed(bytes: &[u8]) -> Arc<[u8]> {
     proto_wire::compress::compress(bytes, None).unwrap().into()
 }

@@ -1,4 +1,4 @@
-//! Helm's hook lifecycle.
+//! Conformance cases for the Helm hook lifecycle.
 
 use proto_model::variant::Adopt;
 use proto_model::{Permit, Settings};
@@ -47,7 +47,7 @@ pub async fn hooks_run_in_the_phase_of_an_install_or_upgrade(world: &World) {
     assert_eq!(driver.writes(), "", "a restart repeats no hook");
 }
 
-pub async fn a_hook_s_service_account_is_recreated_for_each_run(world: &World) {
+pub async fn hook_service_account_is_recreated_for_each_run(world: &World) {
     let mut driver = Driver::new(world).await;
     let events = "pre-install,pre-upgrade";
     let mut hooks =
@@ -64,7 +64,7 @@ pub async fn a_hook_s_service_account_is_recreated_for_each_run(world: &World) {
 
 pub async fn hooks_of_equal_weight_run_in_sequence(world: &World) {
     let mut driver = Driver::new(world).await;
-    // No scheduler has this name, so the pod ends only when the test says so.
+    // No scheduler has this name, so the pod only finishes when the test sets its status.
     let spec =
         json!({"schedulerName": "none", "restartPolicy": "Never", "containers": [{"name": "main", "image": "app"}]});
     let pod = |name| hook(world.manifest("v1", "Pod", name, json!({"spec": spec})), "pre-install");

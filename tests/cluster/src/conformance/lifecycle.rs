@@ -1,4 +1,4 @@
-//! How objects, namespaces and kinds come and go.
+//! Conformance cases for creating and deleting objects, namespaces and CRDs.
 
 use proto_model::{GroupKind, Identity};
 use serde_json::json;
@@ -12,7 +12,7 @@ fn namespace(name: &str) -> Identity {
     Identity { kind, namespace: String::new(), name: name.into() }
 }
 
-pub async fn a_delete_needs_the_right_uid(world: &World) {
+pub async fn delete_requires_matching_uid(world: &World) {
     let live = world.applied(&world.config_map("a", json!({}))).await;
     let wrong = "00000000-0000-4000-8000-000000000000";
     let failed = failure(world.delete(&live.identity, wrong).await);
@@ -26,7 +26,7 @@ pub async fn a_delete_needs_the_right_uid(world: &World) {
     assert_eq!(failure(world.delete(&live.identity, &live.uid).await).reason, Reason::Conflict);
 }
 
-pub async fn a_delete_needs_the_object_as_it_was(world: &World) {
+pub async fn delete_requires_matching_resource_version(world: &World) {
     let before = world.applied(&world.config_map("a", json!({"key": "1"}))).await;
     let now = world.applied(&world.config_map("a", json!({"key": "2"}))).await;
     assert_eq!(now.uid, before.uid);
@@ -37,7 +37,7 @@ pub async fn a_delete_needs_the_object_as_it_was(world: &World) {
     assert_eq!(world.get(&now.identity).await, None);
 }
 
-pub async fn deleting_what_is_not_there_is_done(world: &World) {
+pub async fn deleting_missing_object_succeeds(world: &World) {
     let uid = "00000000-0000-4000-8000-000000000000";
     assert_eq!(world.delete(&world.config_map_id("a"), uid).await, Outcome::Deleted);
     let elsewhere = Identity { namespace: "not-there".into(), ..world.config_map_id("a") };
@@ -46,7 +46,7 @@ pub async fn deleting_what_is_not_there_is_done(world: &World) {
     assert_eq!(world.delete(&unknown, uid).await, Outcome::Deleted);
 }
 
-pub async fn finalizers_hold_an_object(world: &World) {
+pub async fn finalizers_block_deletion(world: &World) {
     let mut manifest = world.config_map("a", json!({"key": "1"}));
     manifest["metadata"]["finalizers"] = json!(["example.com/hold"]);
     let live = world.applied(&manifest).await;
@@ -57,7 +57,7 @@ pub async fn finalizers_hold_an_object(world: &World) {
     assert_eq!(held.finalizers, ["example.com/hold"]);
     assert_eq!(world.delete(&live.identity, &live.uid).await, Outcome::Deleted);
 
-    // It can still be changed, but nothing more may hold it.
+    // A terminating object accepts updates, but no new finalizers.
     manifest["data"]["key"] = "2".into();
     assert!(world.applied(&manifest).await.deleting);
     manifest["metadata"]["finalizers"] = json!(["example.com/hold", "example.com/more"]);
@@ -67,7 +67,7 @@ pub async fn finalizers_hold_an_object(world: &World) {
     assert_eq!(world.get(&live.identity).await, None);
 }
 
-pub async fn a_missing_namespace_is_said_so_and_made(world: &World) {
+pub async fn missing_namespace_is_reported_and_created(world: &World) {
     let name = format!("{}-2", world.namespace);
     let mut manifest = world.config_map("a", json!({}));
     manifest["metadata"]["namespace"] = name.as_str().into();
@@ -76,16 +76,16 @@ pub async fn a_missing_namespace_is_said_so_and_made(world: &World) {
     assert_eq!(world.get(&inside).await, None);
 
     assert_eq!(world.run(Op::EnsureNamespace(name.clone())).await, Outcome::NamespaceReady);
-    let made = world.get(&namespace(&name)).await.unwrap();
-    assert!(made.owners.is_empty());
+    let created = world.get(&namespace(&name)).await.unwrap();
+    assert!(created.owners.is_empty());
     assert_eq!(world.run(Op::EnsureNamespace(name.clone())).await, Outcome::NamespaceReady);
-    assert_eq!(world.get(&namespace(&name)).await.unwrap().uid, made.uid);
+    assert_eq!(world.get(&namespace(&name)).await.unwrap().uid, created.uid);
     world.applied(&manifest).await;
     let refused = world.run(Op::EnsureNamespace("No_Name".into())).await;
     assert_eq!(failure(refused).reason, Reason::Invalid);
 }
 
-pub async fn a_terminating_namespace_takes_nothing_new(world: &World) {
+pub async fn terminating_namespace_rejects_new_objects(world: &World) {
     let mut held = world.config_map("held", json!({}));
     held["metadata"]["finalizers"] = json!(["example.com/hold"]);
     let held = world.applied(&held).await;
@@ -98,14 +98,20 @@ pub async fn a_terminating_namespace_takes_nothing_new(world: &World) {
     assert_eq!(failed.reason, Reason::Terminating, "{failed}");
     let ensured = failure(world.run(Op::EnsureNamespace(world.namespace.clone())).await);
     assert_eq!(ensured.reason, Reason::Terminating, "{ensured}");
-    eventually("what is in it goes", || async { world.get(&plain.identity).await.is_none().then_some(()) }).await;
-    eventually("what is held is marked", || async { world.get(&held.identity).await?.deleting.then_some(()) }).await;
+    eventually("the object without a finalizer is deleted", || async {
+        world.get(&plain.identity).await.is_none().then_some(())
+    })
+    .await;
+    eventually("the object with a finalizer is terminating", || async {
+        world.get(&held.identity).await?.deleting.then_some(())
+    })
+    .await;
     assert!(world.get(&own.identity).await.is_some());
 
     world.edit(&held.identity, json!({"metadata": {"finalizers": null}})).await;
-    eventually("it goes itself", || async { world.get(&own.identity).await.is_none().then_some(()) }).await;
-    // Who admits new objects may hear of that a moment later.
-    let refused = eventually("nothing is made in it", || async {
+    eventually("the namespace is deleted", || async { world.get(&own.identity).await.is_none().then_some(()) }).await;
+    // The admission plugin may see the deletion slightly later.
+    let refused = eventually("the namespace is no longer terminating", || async {
         let reason = world.refused(&world.config_map("new", json!({}))).await.reason;
         (reason != Reason::Terminating).then_some(reason)
     });
@@ -114,7 +120,7 @@ pub async fn a_terminating_namespace_takes_nothing_new(world: &World) {
     assert_ne!(world.get(&own.identity).await.unwrap().uid, own.uid);
 }
 
-pub async fn a_definition_makes_and_unmakes_its_kind(world: &World) {
+pub async fn crd_adds_and_removes_its_kind(world: &World) {
     let (definition, group) = world.definition();
     let widget = world.widget(&group, "w", json!({"size": 1}));
     assert_eq!(world.refused(&widget).await.reason, Reason::NoSuchKind);
@@ -131,8 +137,8 @@ pub async fn a_definition_makes_and_unmakes_its_kind(world: &World) {
     assert_eq!(again.managed, defined.managed);
 
     assert_eq!(world.delete(&defined.identity, &defined.uid).await, Outcome::Deleted);
-    eventually("the definition goes", || async { world.get(&defined.identity).await.is_none().then_some(()) }).await;
-    eventually("the kind goes", || async {
+    eventually("the CRD is deleted", || async { world.get(&defined.identity).await.is_none().then_some(()) }).await;
+    eventually("the kind is no longer served", || async {
         match world.run(Op::Discover(kind.clone())).await {
             Outcome::Failed(failure) if failure.reason == Reason::NoSuchKind => Some(()),
             _ => None,
@@ -141,11 +147,11 @@ pub async fn a_definition_makes_and_unmakes_its_kind(world: &World) {
     .await;
     assert_eq!(world.delete(&live.identity, &live.uid).await, Outcome::Deleted);
     world.applied(&definition).await;
-    let anew = world.applied_once_known(&widget).await;
-    assert_ne!(anew.uid, live.uid, "the objects of a kind go with it");
+    let recreated = world.applied_once_known(&widget).await;
+    assert_ne!(recreated.uid, live.uid, "deleting a CRD must delete its objects");
 }
 
-pub async fn what_was_made_at_a_version_that_is_gone_is_still_there(world: &World) {
+pub async fn object_survives_removal_of_its_api_version(world: &World) {
     let (mut definition, group) = world.definition();
     let mut early = definition["spec"]["versions"][0].clone();
     early["name"] = "v1alpha1".into();
@@ -154,27 +160,28 @@ pub async fn what_was_made_at_a_version_that_is_gone_is_still_there(world: &Worl
     world.applied(&definition).await;
     let mut widget = world.widget(&group, "w", json!({"size": 1}));
     widget["apiVersion"] = format!("{group}/v1alpha1").into();
-    let made = world.applied_once_known(&widget).await;
-    assert_eq!(made.version, "v1alpha1");
+    let created = world.applied_once_known(&widget).await;
+    assert_eq!(created.version, "v1alpha1");
 
     definition["spec"]["versions"][1]["served"] = false.into();
     world.applied(&definition).await;
-    let get = || Op::Get { identity: made.identity.clone(), version: "v1alpha1".into() };
-    eventually("the version goes, and never the object", || async {
+    let get = || Op::Get { identity: created.identity.clone(), version: "v1alpha1".into() };
+    eventually("the object is served at the remaining version", || async {
         match world.run(get()).await {
-            Outcome::Got(Some(live)) if live.uid == made.uid => (live.version == "v1").then_some(()),
+            Outcome::Got(Some(live)) if live.uid == created.uid => (live.version == "v1").then_some(()),
             other => panic!("{other:?}"),
         }
     })
     .await;
-    let early = Kind { kind: made.identity.kind.clone(), version: "v1alpha1".into() };
+    let early = Kind { kind: created.identity.kind.clone(), version: "v1alpha1".into() };
     let mut observer = world.watch(&[(early, Depth::Metadata)]);
-    assert_eq!(observer.told_with(&made.uid).await.version, "v1", "whoever watches it is told at the one that is left");
-    assert_eq!(world.delete(&made.identity, &made.uid).await, Outcome::Deleted);
-    eventually("it is gone", || async { (world.run(get()).await == Outcome::Got(None)).then_some(()) }).await;
+    assert_eq!(observer.told_with(&created.uid).await.version, "v1", "the watch must use the remaining version");
+    assert_eq!(world.delete(&created.identity, &created.uid).await, Outcome::Deleted);
+    eventually("the object is deleted", || async { (world.run(get()).await == Outcome::Got(None)).then_some(()) })
+        .await;
 }
 
-pub async fn a_custom_object_is_held_to_its_schema(world: &World) {
+pub async fn custom_resource_is_validated_against_schema(world: &World) {
     let (definition, group) = world.definition();
     world.applied(&definition).await;
     let parts = json!([{"id": "a", "count": 1}, {"id": "b"}]);

@@ -1,4 +1,4 @@
-//! How lists merge.
+//! Conformance cases for list merging in server-side apply.
 
 use serde_json::{Value as Json, json};
 use spoke_core::port::Reason;
@@ -14,7 +14,7 @@ fn names(list: &Json) -> Vec<&str> {
     list.as_array().unwrap().iter().map(|item| item["name"].as_str().unwrap()).collect()
 }
 
-/// Somebody else sets the containers of the Deployment to this one, our other fields as they are.
+/// Replaces the Deployment's containers as another field manager.
 async fn set_container(world: &World, container: Json) {
     let patch = json!({"spec": {"template": {"spec": {"containers": [container]}}}});
     world.edit(&world.identity("apps", "Deployment", "d"), patch).await;
@@ -49,7 +49,7 @@ pub async fn ports_merge_by_number_and_protocol(world: &World) {
     assert_eq!(names(&object["spec"]["ports"]), ["dns-tcp", "web"]);
 }
 
-pub async fn a_container_that_is_dropped_goes(world: &World) {
+pub async fn omitted_container_is_removed(world: &World) {
     let mut two = world.deployment("d", json!({}));
     let side = json!({"name": "side", "image": "registry.example/side:1"});
     two["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap().push(side);
@@ -59,18 +59,18 @@ pub async fn a_container_that_is_dropped_goes(world: &World) {
     assert_eq!(names(&object["spec"]["template"]["spec"]["containers"]), ["main"]);
 }
 
-pub async fn plain_lists_are_replaced_whole(world: &World) {
+pub async fn atomic_lists_are_replaced(world: &World) {
     let one = world.applied(&world.deployment("d", json!({"args": ["a", "b"]}))).await;
     let mut edited = container(world).await;
     edited["args"] = json!(["a", "b", "theirs"]);
     set_container(world, edited).await;
     let seen = world.get(&one.identity).await.unwrap();
-    assert_ne!(seen.managed, one.managed, "a plain list is one field");
+    assert_ne!(seen.managed, one.managed, "an atomic list is a single field");
     world.applied(&world.deployment("d", json!({"args": ["b"]}))).await;
     assert_eq!(container(world).await["args"], json!(["b"]));
 }
 
-pub async fn a_repeated_key_is_refused(world: &World) {
+pub async fn duplicate_list_key_is_rejected(world: &World) {
     let env = json!([{"name": "A", "value": "1"}, {"name": "A", "value": "2"}]);
     let failure = world.refused(&world.deployment("d", json!({"env": env}))).await;
     assert_eq!(failure.reason, Reason::Invalid, "{failure}");

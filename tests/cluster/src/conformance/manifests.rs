@@ -1,4 +1,4 @@
-//! Manifests that cases start from, all in our ownership.
+//! Manifest builders for conformance cases. Every manifest has Drover's owner label and annotation.
 
 use proto_model::{GroupKind, Identity};
 use serde_json::{Value as Json, json};
@@ -6,7 +6,7 @@ use spoke_core::port::{OWNER_ANNOTATION, OWNER_LABEL};
 
 use super::World;
 
-/// The value of our label.
+/// The value of the owner label.
 pub const OWNER: &str = "0123456789abcdef";
 
 impl World {
@@ -20,24 +20,22 @@ impl World {
     }
 
     fn metadata(&self, name: &str) -> Json {
-        let marks = json!([{"hub": "h", "bundle": "main/x", "incarnation": 1}]).to_string();
+        let owners = json!([{"hub": "h", "bundle": "main/x", "incarnation": 1}]).to_string();
         json!({
             "name": name, "namespace": self.namespace,
-            "labels": {OWNER_LABEL: OWNER}, "annotations": {OWNER_ANNOTATION: marks},
+            "labels": {OWNER_LABEL: OWNER}, "annotations": {OWNER_ANNOTATION: owners},
         })
     }
 
-    /// A ConfigMap with this data.
     pub fn config_map(&self, name: &str, data: Json) -> Json {
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": self.metadata(name), "data": data})
     }
 
-    /// The identity of a ConfigMap.
     pub fn config_map_id(&self, name: &str) -> Identity {
         self.identity("", "ConfigMap", name)
     }
 
-    /// Any object in the case's namespace; `fields` are merged into its top.
+    /// An object in the case's namespace, with `fields` added at the top level.
     pub fn manifest(&self, api_version: &str, kind: &str, name: &str, fields: Json) -> Json {
         let mut out = json!({"apiVersion": api_version, "kind": kind, "metadata": self.metadata(name)});
         for (key, value) in fields.as_object().unwrap() {
@@ -46,23 +44,21 @@ impl World {
         out
     }
 
-    /// A Deployment of one container `main`, with what is given beside its name and image.
+    /// A Deployment with one container, `main`. The fields of `container` are added to it.
     pub fn deployment(&self, name: &str, container: Json) -> Json {
         self.manifest("apps/v1", "Deployment", name, json!({"spec": workload(name, container)}))
     }
 
-    /// A Service with these ports.
     pub fn service(&self, name: &str, ports: Json) -> Json {
         self.manifest("v1", "Service", name, json!({"spec": {"selector": {"app": name}, "ports": ports}}))
     }
 
-    /// A Job of one container.
     pub fn job(&self, name: &str, image: &str) -> Json {
         let pod = json!({"restartPolicy": "Never", "containers": [{"name": "main", "image": image}]});
         self.manifest("batch/v1", "Job", name, json!({"spec": {"template": {"spec": pod}}}))
     }
 
-    /// A definition of the kind `Widget` in a group of the case's own, and its group.
+    /// Returns a `Widget` CRD and its API group, which is unique to the case.
     pub fn definition(&self) -> (Json, String) {
         let group = format!("{}.example.com", self.namespace);
         let schema = json!({
@@ -102,13 +98,13 @@ impl World {
         (definition, group)
     }
 
-    /// An object of the kind that [`World::definition`] makes.
+    /// A custom resource of the CRD from [`World::definition`].
     pub fn widget(&self, group: &str, name: &str, spec: Json) -> Json {
         self.manifest(&format!("{group}/v1"), "Widget", name, json!({"spec": spec}))
     }
 }
 
-/// The spec of a workload of one container.
+/// A workload spec with one container.
 pub fn workload(name: &str, container: Json) -> Json {
     let mut main = json!({"name": "main", "image": "registry.example/app:1"});
     for (key, value) in container.as_object().unwrap() {

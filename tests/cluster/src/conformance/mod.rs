@@ -1,11 +1,12 @@
-//! What a cluster does, as named cases over [`World`]. The real server is right: where the
-//! in-memory cluster fails a case, it is the one to change.
+//! Conformance cases that define the cluster behaviour Drover relies on. Each case runs against a [`World`].
+//!
+//! The real API server is the reference: if only the in-memory cluster fails a case, fix the in-memory cluster.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     missing_docs,
-    reason = "every case is a test: it fails by panicking, and its name says what it shows"
+    reason = "every case is a test: it fails by panicking, and its name documents it"
 )]
 
 pub mod apply;
@@ -28,120 +29,119 @@ pub mod world;
 
 pub use world::World;
 
-/// Makes a test of every case. `$start` is an async function from the case's name to a
-/// [`World`].
+/// Generates one test per case. `$start` is an async function that takes the case name and returns a [`World`].
 #[macro_export]
 macro_rules! conformance_cases {
     ($start:path) => {
         $crate::conformance_cases! { @each $start;
             apply: kinds_and_scopes_are_discovered
-            apply: kinds_that_are_not_there_are_said_so
-            apply: an_object_is_created_changed_and_left_alone
-            apply: a_field_that_is_dropped_disappears
+            apply: unknown_kinds_are_reported
+            apply: apply_creates_updates_and_is_idempotent
+            apply: apply_removes_omitted_fields
             apply: a_dry_run_changes_nothing
             apply: a_stale_resource_version_is_a_conflict
-            apply: a_secret_s_plain_text_becomes_data
-            apply: an_object_of_the_cluster_s_scope_needs_no_namespace
+            apply: secret_string_data_becomes_data
+            apply: cluster_scoped_object_needs_no_namespace
             apply: all_kinds_and_all_owned_objects_are_listed
-            ownership: another_s_field_is_taken_over
+            ownership: apply_takes_over_foreign_field
             ownership: a_field_of_two_owners_stays_until_both_drop_it
-            ownership: a_foreign_change_is_seen_and_mended
-            ownership: a_foreign_removal_is_seen_and_mended
-            ownership: a_foreign_addition_is_neither_seen_nor_lost
-            ownership: defaults_are_no_drift
-            ownership: owners_marks_read_back
+            ownership: foreign_change_is_detected_and_corrected
+            ownership: foreign_removal_is_detected_and_corrected
+            ownership: foreign_addition_is_ignored_and_kept
+            ownership: defaults_are_not_drift
+            ownership: owner_annotation_round_trips
             lists: environment_merges_by_name
             lists: ports_merge_by_number_and_protocol
-            lists: a_container_that_is_dropped_goes
-            lists: plain_lists_are_replaced_whole
-            lists: a_repeated_key_is_refused
-            refusals: workloads_without_what_they_need
-            refusals: fields_that_do_not_exist
-            refusals: values_out_of_range
-            refusals: bytes_that_are_none
-            refusals: values_that_are_too_long
-            refusals: nothing_is_left_out
-            refusals: names_that_are_none
-            refusals: what_cannot_change
-            refusals: a_missing_namespace_in_the_manifest
-            refusals: no_value_of_a_secret_is_told
-            lifecycle: a_delete_needs_the_right_uid
-            lifecycle: a_delete_needs_the_object_as_it_was
-            lifecycle: deleting_what_is_not_there_is_done
-            lifecycle: finalizers_hold_an_object
-            lifecycle: a_missing_namespace_is_said_so_and_made
-            lifecycle: a_terminating_namespace_takes_nothing_new
-            lifecycle: a_definition_makes_and_unmakes_its_kind
-            lifecycle: what_was_made_at_a_version_that_is_gone_is_still_there
-            lifecycle: a_custom_object_is_held_to_its_schema
-            contents: a_namespace_tells_what_is_foreign_in_it
-            contents: what_a_workload_makes_is_its_own
-            contents: many_objects_are_looked_through
-            contents: a_namespace_that_is_not_there_holds_nothing
-            contents: what_cannot_be_listed_counts_as_there
-            contents: a_definition_tells_whose_objects_it_has
-            spoke: a_refusal_beforehand_changes_nothing
-            spoke: a_job_that_would_be_refused_is_not_deleted
+            lists: omitted_container_is_removed
+            lists: atomic_lists_are_replaced
+            lists: duplicate_list_key_is_rejected
+            refusals: rejects_incomplete_workloads
+            refusals: rejects_unknown_and_mistyped_fields
+            refusals: rejects_out_of_range_values
+            refusals: rejects_invalid_base64
+            refusals: rejects_oversized_values
+            refusals: null_fields_are_omitted
+            refusals: rejects_invalid_names_and_labels
+            refusals: rejects_changes_to_immutable_fields
+            refusals: rejects_missing_namespace_or_name
+            refusals: errors_never_contain_secret_values
+            lifecycle: delete_requires_matching_uid
+            lifecycle: delete_requires_matching_resource_version
+            lifecycle: deleting_missing_object_succeeds
+            lifecycle: finalizers_block_deletion
+            lifecycle: missing_namespace_is_reported_and_created
+            lifecycle: terminating_namespace_rejects_new_objects
+            lifecycle: crd_adds_and_removes_its_kind
+            lifecycle: object_survives_removal_of_its_api_version
+            lifecycle: custom_resource_is_validated_against_schema
+            contents: namespace_contents_list_foreign_objects
+            contents: workload_children_are_not_foreign
+            contents: contents_check_reads_all_pages
+            contents: missing_namespace_is_empty
+            contents: unlistable_kinds_count_as_contents
+            contents: crd_contents_list_foreign_objects
+            spoke: failed_preflight_changes_nothing
+            spoke: job_is_kept_when_its_replacement_is_invalid
             spoke: a_namespace_with_foreign_objects_stays
-            spoke: a_change_in_a_secret_is_put_right
+            spoke: secret_drift_is_corrected
             spoke: a_custom_resource_waits_for_its_status
-            spoke: a_health_check_reads_what_a_controller_writes
-            spoke: a_diff_tells_what_an_apply_would_change
-            spoke: who_takes_a_field_back_is_named
+            spoke: health_check_evaluates_controller_status
+            spoke: diff_shows_what_apply_would_change
+            spoke: competing_field_manager_is_named
             takeover: an_object_moves_between_bundles_and_is_never_deleted
-            takeover: what_cannot_change_moves_and_is_made_anew
+            takeover: immutable_object_is_recreated_on_transfer
             takeover: a_bundle_that_replaces_another_takes_its_objects
-            takeover: what_people_made_alike_is_adopted_and_a_removed_field_goes
-            takeover: what_people_added_stays_when_the_rest_is_adopted
-            takeover: what_is_left_alone_makes_no_difference_for_adoption
-            takeover: what_git_drops_goes_though_a_tool_applied_it_as_well
-            takeover: what_is_made_once_moves_as_it_is
-            takeover: what_differs_is_named_or_taken_over_when_asked
-            takeover: what_a_living_release_owns_is_not_taken
-            takeover: a_bundle_that_adopts_nothing_says_so
-            takeover: an_orphaned_bundle_leaves_everything_without_marks
-            takeover: a_lost_ledger_is_rebuilt_from_marks
-            takeover: nothing_is_done_again_after_a_restart
-            wishes: a_hook_runs_once_and_is_cleaned_away
-            wishes: what_asks_to_be_kept_stays_without_marks
-            wishes: what_asks_for_a_word_waits_for_it
-            wishes: what_goes_first_is_gone_before_its_successor_comes
-            wishes: what_is_made_once_is_never_changed
-            wishes: what_cannot_change_is_made_anew_where_it_asks_for_that
-            wishes: hands_are_kept_off_what_asks_for_it
+            takeover: identical_object_is_adopted_and_removed_field_is_pruned
+            takeover: adoption_keeps_manually_added_fields
+            takeover: adoption_skips_ignored_and_scaled_fields
+            takeover: removed_field_is_pruned_even_if_kubectl_also_owns_it
+            takeover: create_only_object_is_transferred_unchanged
+            takeover: differing_object_is_adopted_only_with_adopt_always
+            takeover: object_of_existing_helm_release_is_not_adopted
+            takeover: adopt_never_reports_existing_object
+            takeover: orphaning_removes_owner_labels
+            takeover: lost_ledger_is_rebuilt_from_owner_labels
+            takeover: restart_does_not_reapply
+            wishes: hook_runs_once_and_is_deleted
+            wishes: keep_policy_orphans_the_object
+            wishes: prune_confirm_waits_for_approval
+            wishes: prune_first_deletes_before_applying
+            wishes: create_only_object_is_never_updated
+            wishes: replace_annotation_recreates_immutable_object
+            wishes: reconcile_disabled_stops_updates_and_deletion
             wishes: an_ignored_field_is_set_once_and_left_to_others
-            wishes: what_scales_a_workload_counts_its_replicas
-            wishes: a_webhook_waits_for_what_it_calls
-            spoke: a_correction_is_said_where_people_look
+            wishes: autoscaler_owns_replicas
+            wishes: webhook_waits_for_its_service_endpoint
+            spoke: drift_correction_records_an_event
             helm_hooks: hooks_run_in_the_phase_of_an_install_or_upgrade
-            helm_hooks: a_hook_s_service_account_is_recreated_for_each_run
+            helm_hooks: hook_service_account_is_recreated_for_each_run
             helm_hooks: delete_hooks_run_around_a_removal
             helm_hooks: delete_hooks_do_not_run_for_an_orphaned_bundle
             helm_hooks: a_renamed_bundle_runs_neither_delete_nor_install_hooks
             helm_hooks: a_helm_release_is_taken_over_as_an_upgrade
-            day_two: a_generated_password_that_is_in_use_is_kept
-            day_two: flux_s_prune_label_on_a_live_object_keeps_it
+            day_two: generated_password_in_use_is_kept
+            day_two: flux_prune_label_prevents_deletion
             day_two: objects_of_a_central_argo_cd_need_adopt_always
             day_two: a_webhook_waits_only_for_a_limited_time
             workloads: a_deployment_becomes_available
             workloads: a_stateful_set_becomes_ready
             workloads: a_daemon_set_becomes_ready
             workloads: a_job_completes
-            workloads: a_finished_job_goes_when_its_time_is_over
+            workloads: finished_job_is_deleted_after_its_ttl
             workloads: a_suspended_job_waits
-            watch: what_is_there_is_told_then_what_changes
+            watch: watch_lists_objects_then_streams_changes
             watch: an_object_that_loses_its_label_is_gone
-            watch: depth_decides_what_is_told
+            watch: watch_depth_selects_metadata_or_full_object
             watch: a_foreign_change_shows_in_metadata
-            watch: what_goes_on_is_not_told_again
-            watch: a_kind_is_lost_until_it_exists
-            watch: a_kind_that_goes_takes_its_objects
-            storage: the_uid_is_that_of_kube_system
+            watch: unchanged_watch_is_not_restarted
+            watch: watch_fails_until_the_kind_exists
+            watch: deleting_a_crd_reports_its_objects_gone
+            storage: cluster_uid_is_the_kube_system_uid
             storage: records_are_kept_replaced_and_removed
-            storage: a_large_record_is_kept_in_pieces
-            storage: a_record_that_another_wrote_is_not_written_over
-            storage: two_holders_share_no_lease
-            storage: how_it_stands_is_written_and_events_lie_with_their_objects
+            storage: large_record_is_stored_in_chunks
+            storage: stale_ledger_write_is_rejected
+            storage: lease_has_one_holder
+            storage: status_is_published_and_events_reference_their_objects
         }
     };
     (@each $start:path; $($area:ident: $case:ident)*) => {

@@ -1,4 +1,4 @@
-//! Who owns which field, and what that tells of drift.
+//! Conformance cases for field ownership and the drift detection based on it.
 
 use serde_json::json;
 use spoke_core::port::OwnerMark;
@@ -8,7 +8,7 @@ use super::world::{MANAGER, live};
 
 const OTHER: &str = "drover/main/y";
 
-pub async fn another_s_field_is_taken_over(world: &World) {
+pub async fn apply_takes_over_foreign_field(world: &World) {
     let mut foreign = world.config_map("a", json!({"key": "theirs", "kept": "theirs"}));
     foreign["metadata"].as_object_mut().unwrap().remove("labels");
     world.create(&foreign).await;
@@ -39,15 +39,15 @@ pub async fn a_field_of_two_owners_stays_until_both_drop_it(world: &World) {
     assert_eq!(four.object.unwrap()["data"], json!({"key": "1"}));
 }
 
-pub async fn a_foreign_change_is_seen_and_mended(world: &World) {
+pub async fn foreign_change_is_detected_and_corrected(world: &World) {
     let manifest = world.config_map("a", json!({"key": "1", "other": "1"}));
     let ours = world.applied(&manifest).await;
     world.edit(&ours.identity, json!({"data": {"key": "theirs"}})).await;
     let edited = world.get(&ours.identity).await.unwrap();
     assert_ne!(edited.managed, ours.managed);
-    let mended = world.applied(&manifest).await;
-    assert_eq!(mended.managed, ours.managed);
-    assert_eq!(mended.object.unwrap()["data"], json!({"key": "1", "other": "1"}));
+    let corrected = world.applied(&manifest).await;
+    assert_eq!(corrected.managed, ours.managed);
+    assert_eq!(corrected.object.unwrap()["data"], json!({"key": "1", "other": "1"}));
 
     let manifest = world.deployment("d", json!({}));
     let ours = world.applied(&manifest).await;
@@ -58,18 +58,18 @@ pub async fn a_foreign_change_is_seen_and_mended(world: &World) {
     assert_eq!(world.applied(&manifest).await.managed, ours.managed);
 }
 
-pub async fn a_foreign_removal_is_seen_and_mended(world: &World) {
+pub async fn foreign_removal_is_detected_and_corrected(world: &World) {
     let manifest = world.config_map("a", json!({"key": "1", "other": "1"}));
     let ours = world.applied(&manifest).await;
     world.edit(&ours.identity, json!({"data": {"other": null}})).await;
     let edited = world.get(&ours.identity).await.unwrap();
     assert_ne!(edited.managed, ours.managed);
-    let mended = world.applied(&manifest).await;
-    assert_eq!(mended.managed, ours.managed);
-    assert_eq!(mended.object.unwrap()["data"], json!({"key": "1", "other": "1"}));
+    let corrected = world.applied(&manifest).await;
+    assert_eq!(corrected.managed, ours.managed);
+    assert_eq!(corrected.object.unwrap()["data"], json!({"key": "1", "other": "1"}));
 }
 
-pub async fn a_foreign_addition_is_neither_seen_nor_lost(world: &World) {
+pub async fn foreign_addition_is_ignored_and_kept(world: &World) {
     let manifest = world.config_map("a", json!({"key": "1"}));
     let ours = world.applied(&manifest).await;
     let added =
@@ -83,7 +83,7 @@ pub async fn a_foreign_addition_is_neither_seen_nor_lost(world: &World) {
     assert_eq!(object["metadata"]["labels"]["theirs"], "x");
 }
 
-pub async fn defaults_are_no_drift(world: &World) {
+pub async fn defaults_are_not_drift(world: &World) {
     let service = world.service("s", json!([{"port": 80}]));
     let deployment = world.deployment("d", json!({"ports": [{"containerPort": 80}]}));
     let account = world.manifest("v1", "ServiceAccount", "a", json!({}));
@@ -108,7 +108,7 @@ pub async fn defaults_are_no_drift(world: &World) {
     assert_eq!(object["spec"]["strategy"]["rollingUpdate"]["maxSurge"], "25%");
 }
 
-pub async fn owners_marks_read_back(world: &World) {
+pub async fn owner_annotation_round_trips(world: &World) {
     let live = world.applied(&world.config_map("a", json!({}))).await;
     let mark = OwnerMark { hub: "h".into(), bundle: "main/x".into(), incarnation: 1 };
     assert_eq!(live.owners, [mark]);

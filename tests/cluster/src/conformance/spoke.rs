@@ -1,4 +1,4 @@
-//! What a spoke's decisions come to in a cluster.
+//! Conformance cases for the spoke's preflight, pruning, health checks, live diff and drift correction.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::world::eventually;
 
 pub const FINE: &str = "Applied Healthy";
 
-/// A manifest as it stands in Git: without marks.
+/// Removes labels and annotations, so that the manifest looks as it would in Git.
 pub fn plain(mut manifest: Json) -> Json {
     let metadata = manifest["metadata"].as_object_mut().unwrap();
     metadata.remove("labels");
@@ -25,7 +25,7 @@ fn config(world: &World, name: &str, value: &str) -> Json {
     plain(world.config_map(name, json!({"key": value})))
 }
 
-pub async fn a_refusal_beforehand_changes_nothing(world: &World) {
+pub async fn failed_preflight_changes_nothing(world: &World) {
     let mut driver = Driver::new(world).await;
     let fixed = |value: &str| {
         let mut config = config(world, "fixed", value);
@@ -35,8 +35,8 @@ pub async fn a_refusal_beforehand_changes_nothing(world: &World) {
     driver.assign(Settings::default(), &[config(world, "a", "1"), fixed("1")]);
     driver.until_words(FINE).await;
     driver.assign(Settings::default(), &[config(world, "a", "2"), config(world, "new", "1"), fixed("2")]);
-    let words = driver.until_words("Failed").await;
-    assert!(words.contains("fixed refused beforehand, in a dry-run"), "{words}");
+    let summary = driver.until_words("Failed").await;
+    assert!(summary.contains("fixed refused beforehand, in a dry-run"), "{summary}");
     driver.skip(limits::RETRY_MILLIS_MAX * 2);
     driver.work(500).await;
     assert_eq!(world.object(&world.config_map_id("a")).await["data"]["key"], "1");
@@ -47,7 +47,7 @@ pub async fn a_refusal_beforehand_changes_nothing(world: &World) {
     assert_eq!(world.object(&world.config_map_id("a")).await["data"]["key"], "2");
 }
 
-pub async fn a_job_that_would_be_refused_is_not_deleted(world: &World) {
+pub async fn job_is_kept_when_its_replacement_is_invalid(world: &World) {
     let mut driver = Driver::new(world).await;
     let job = |image: &str, policy: &str| {
         let mut job = plain(world.job("j", image));
@@ -79,8 +79,8 @@ pub async fn a_namespace_with_foreign_objects_stays(world: &World) {
     world.create(&theirs).await;
 
     driver.remove();
-    let words = driver.until_words("holds objects that are not in the inventory").await;
-    assert!(words.contains(&inside("theirs").to_string()), "{words}");
+    let summary = driver.until_words("holds objects that are not in the inventory").await;
+    assert!(summary.contains(&inside("theirs").to_string()), "{summary}");
     driver.skip(limits::RETRY_MILLIS_MAX * 2);
     driver.work(500).await;
     assert_eq!(world.get(&inside("ours")).await, None);
@@ -93,7 +93,7 @@ pub async fn a_namespace_with_foreign_objects_stays(world: &World) {
     eventually("the namespace is gone", || async { world.get(&own).await.is_none().then_some(()) }).await;
 }
 
-pub async fn a_change_in_a_secret_is_put_right(world: &World) {
+pub async fn secret_drift_is_corrected(world: &World) {
     let mut driver = Driver::new(world).await;
     let fields = json!({"stringData": {"key": "value"}, "data": {"other": "eA=="}});
     driver.assign(Settings::default(), &[plain(world.manifest("v1", "Secret", "s", fields))]);
@@ -114,7 +114,7 @@ pub async fn a_custom_resource_waits_for_its_status(world: &World) {
     world.edit_status(&identity, json!({"phase": "Running"})).await;
     driver.until_words(FINE).await;
 
-    // Another one, whose controller writes nothing.
+    // A second resource, whose controller never writes a status.
     let silent = plain(world.widget(&group, "silent", json!({"size": 1})));
     driver.assign(Settings::default(), &[plain(definition), widget, silent]);
     driver.until_words("silent waits for its controller to write a status").await;
@@ -122,7 +122,7 @@ pub async fn a_custom_resource_waits_for_its_status(world: &World) {
     driver.until_words(FINE).await;
 }
 
-pub async fn a_health_check_reads_what_a_controller_writes(world: &World) {
+pub async fn health_check_evaluates_controller_status(world: &World) {
     let mut driver = Driver::new(world).await;
     let (definition, group) = world.definition();
     let widget = plain(world.widget(&group, "w", json!({"size": 1})));
@@ -144,15 +144,15 @@ pub async fn a_health_check_reads_what_a_controller_writes(world: &World) {
     driver.assign(with(vec![phases.clone()]), &[plain(definition.clone()), widget.clone()]);
     driver.until_words("Applied Progressing Widget").await;
     let identity = world.identity(&group, "Widget", "w");
-    for (phase, words) in [
+    for (phase, summary) in [
         ("Starting", "HealthCheck main/c: `healthy` does not hold yet"),
         ("Lost", "Applied Degraded Widget"),
         ("Running", FINE),
     ] {
         world.edit_status(&identity, json!({"phase": phase})).await;
-        driver.until_words(words).await;
+        driver.until_words(summary).await;
     }
-    // Of another kind, of which only metadata was watched until now.
+    // A check on a kind that was watched metadata-only until now.
     let config = config(world, "a", "1");
     let objects = [plain(definition), widget, config];
     driver.assign(with(vec![phases.clone()]), &objects);
@@ -164,7 +164,7 @@ pub async fn a_health_check_reads_what_a_controller_writes(world: &World) {
     driver.until_words(FINE).await;
 }
 
-pub async fn a_diff_tells_what_an_apply_would_change(world: &World) {
+pub async fn diff_shows_what_apply_would_change(world: &World) {
     let mut driver = Driver::new(world).await;
     let secret = plain(world.manifest("v1", "Secret", "s", json!({"stringData": {"key": "hidden-in-git"}})));
     let mut deployment = world.deployment("d", json!({}));
@@ -175,7 +175,7 @@ pub async fn a_diff_tells_what_an_apply_would_change(world: &World) {
     driver.assign(report, &objects);
     driver.until("applied", |report| (report.sync == Sync::Applied).then_some(())).await;
     let diff = driver.diff().await;
-    assert_eq!((diff.objects, diff.same, diff.unseen), (Vec::new(), 4, 0), "defaults are no difference");
+    assert_eq!((diff.objects, diff.same, diff.unseen), (Vec::new(), 4, 0), "defaults must not appear in the diff");
 
     world.edit(&world.config_map_id("a"), json!({"data": {"key": "theirs", "other": "x"}})).await;
     world.edit(&world.identity("", "Secret", "s"), json!({"data": {"key": "ZXZpbA=="}})).await;
@@ -194,16 +194,20 @@ pub async fn a_diff_tells_what_an_apply_would_change(world: &World) {
         ("a".to_owned(), fields(vec![field("/data/key", "\"theirs\"", "\"1\"")])),
         ("gone".to_owned(), Change::Missing),
         ("s".to_owned(), fields(vec![field("/data/key", "***", "***")])),
-        // Not what somebody else added.
+        // The field that another manager added is not listed.
         ("d".to_owned(), fields(vec![field("/spec/replicas", "7", "1")])),
     ]);
     assert_eq!(found, expected);
-    assert!(!format!("{found:?}").contains("ZXZpbA"), "no value of a Secret");
-    assert_eq!(world.object(&world.config_map_id("a")).await["data"]["key"], "theirs", "nothing is changed");
+    assert!(!format!("{found:?}").contains("ZXZpbA"), "the diff must not contain Secret values");
+    assert_eq!(
+        world.object(&world.config_map_id("a")).await["data"]["key"],
+        "theirs",
+        "a diff must not change objects"
+    );
     assert_eq!(world.get(&world.config_map_id("gone")).await, None);
 }
 
-pub async fn who_takes_a_field_back_is_named(world: &World) {
+pub async fn competing_field_manager_is_named(world: &World) {
     let mut driver = Driver::new(world).await;
     let mut object = config(world, "a", "ours");
     object["data"]["other"] = "ours".into();
@@ -218,14 +222,14 @@ pub async fn who_takes_a_field_back_is_named(world: &World) {
     world.edit(&identity, json!({"data": {"key": "theirs"}})).await;
     driver.until_words("field manager kubectl-patch keeps taking back what drover/main/web sets at /data/key;").await;
     assert_eq!(world.object(&identity).await["data"]["key"], "theirs");
-    // The fight over one field leaves no other as it is.
+    // A conflict over one field does not stop the correction of other fields.
     world.edit(&identity, json!({"data": {"other": "theirs"}})).await;
     driver.skip(limits::RETRY_MILLIS_MAX);
     put_right(&mut driver, world, &identity, "/data/other", "ours").await;
     assert_eq!(world.object(&identity).await["data"]["key"], "theirs");
 }
 
-pub async fn a_correction_is_said_where_people_look(world: &World) {
+pub async fn drift_correction_records_an_event(world: &World) {
     let mut driver = Driver::new(world).await;
     driver.assign(Settings::default(), &[config(world, "a", "ours")]);
     driver.until_words(FINE).await;
@@ -234,12 +238,12 @@ pub async fn a_correction_is_said_where_people_look(world: &World) {
     put_right(&mut driver, world, &identity, "/data/key", "ours").await;
     let uid = world.get(&identity).await.unwrap().uid;
     let driver = tokio::sync::Mutex::new(driver);
-    let message = eventually("an Event tells of it", || async {
+    let message = eventually("the DriftCorrected Event is recorded", || async {
         // The spoke records the Event when it has processed the response to its apply.
         driver.lock().await.work(20).await;
         let events = world.events(&world.namespace).await;
-        let is_it = |event: &&Json| event["reason"] == "DriftCorrected" && event["involvedObject"]["uid"] == *uid;
-        events.iter().find(is_it).map(|event| event["message"].as_str().unwrap().to_owned())
+        let is_match = |event: &&Json| event["reason"] == "DriftCorrected" && event["involvedObject"]["uid"] == *uid;
+        events.iter().find(is_match).map(|event| event["message"].as_str().unwrap().to_owned())
     })
     .await;
     assert_eq!(
@@ -251,7 +255,7 @@ pub async fn a_correction_is_said_where_people_look(world: &World) {
     }
 }
 
-/// Works until a field of an object is as it should be.
+/// Runs the spoke until the field at `pointer` has the given value.
 pub async fn put_right(driver: &mut Driver, world: &World, identity: &Identity, pointer: &str, value: impl Into<Json>) {
     let value = value.into();
     for _ in 0..600 {
@@ -260,10 +264,10 @@ pub async fn put_right(driver: &mut Driver, world: &World, identity: &Identity, 
             return;
         }
     }
-    panic!("{identity} is not put right");
+    panic!("drift in {identity} was not corrected");
 }
 
-/// Works until an object is there.
+/// Runs the spoke until the object exists.
 pub async fn until_there(driver: &mut Driver, world: &World, identity: &Identity) {
     for _ in 0..600 {
         driver.work(100).await;
@@ -271,5 +275,5 @@ pub async fn until_there(driver: &mut Driver, world: &World, identity: &Identity
             return;
         }
     }
-    panic!("{identity} is not made");
+    panic!("{identity} was not created");
 }

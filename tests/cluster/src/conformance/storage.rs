@@ -1,4 +1,4 @@
-//! The ledger, the lease, and what tells clusters apart.
+//! Conformance cases for ledger storage, the Lease, the cluster UID, the status ConfigMap and Events.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ async fn delete(world: &World, keys: &[&str]) {
     world.cluster.store(Write { puts: Vec::new(), deletes }).await.unwrap();
 }
 
-/// The records of one case, as another client finds them.
+/// Loads the records with this prefix through a second client.
 async fn load(world: &World, prefix: &str) -> BTreeMap<String, Vec<u8>> {
     let mut all = world.another().await.load().await.unwrap();
     all.retain(|key, _| key.starts_with(prefix));
@@ -39,7 +39,7 @@ fn noise(seed: &str, len: usize) -> Vec<u8> {
     out
 }
 
-pub async fn the_uid_is_that_of_kube_system(world: &World) {
+pub async fn cluster_uid_is_the_kube_system_uid(world: &World) {
     let identity = Identity {
         kind: GroupKind { group: String::new(), kind: "Namespace".into() },
         namespace: String::new(),
@@ -51,7 +51,7 @@ pub async fn the_uid_is_that_of_kube_system(world: &World) {
 }
 
 pub async fn records_are_kept_replaced_and_removed(world: &World) {
-    let _alone = world.lock_ledger();
+    let _ledger_lock = world.lock_ledger();
     assert!(load(world, "small/").await.is_empty());
     put(world, &[("small/a", b"1"), ("small/b.c-d", b""), ("small/a", b"2")]).await;
     let expected = BTreeMap::from([("small/a".to_owned(), b"2".to_vec()), ("small/b.c-d".to_owned(), Vec::new())]);
@@ -62,8 +62,8 @@ pub async fn records_are_kept_replaced_and_removed(world: &World) {
     assert!(load(world, "small/").await.is_empty());
 }
 
-pub async fn a_large_record_is_kept_in_pieces(world: &World) {
-    let _alone = world.lock_ledger();
+pub async fn large_record_is_stored_in_chunks(world: &World) {
+    let _ledger_lock = world.lock_ledger();
     let (one, two) = (noise("one", 2 * 1024 * 1024), noise("two", 1024 * 1024 + 1));
     put(world, &[("large/a", &one)]).await;
     assert_eq!(load(world, "large/").await, BTreeMap::from([("large/a".to_owned(), one)]));
@@ -75,8 +75,8 @@ pub async fn a_large_record_is_kept_in_pieces(world: &World) {
     assert!(load(world, "large/").await.is_empty());
 }
 
-pub async fn a_record_that_another_wrote_is_not_written_over(world: &World) {
-    let _alone = world.lock_ledger();
+pub async fn stale_ledger_write_is_rejected(world: &World) {
+    let _ledger_lock = world.lock_ledger();
     put(world, &[("fenced/root", b"1"), ("fenced/list", b"1")]).await;
     let other = world.another().await;
     other.load().await.unwrap();
@@ -86,20 +86,20 @@ pub async fn a_record_that_another_wrote_is_not_written_over(world: &World) {
     };
     other.store(write(&[("fenced/root", "2"), ("fenced/new", "2")], &["fenced/list"])).await.unwrap();
 
-    // This one was held up, and goes on where it was.
-    for late in [
+    // The first client resumes with stale state.
+    for stale_write in [
         write(&[("fenced/root", "1b")], &[]),
         write(&[("fenced/new", "1")], &[]),
         write(&[("fenced/list", "1b")], &[]),
         write(&[], &["fenced/root"]),
     ] {
-        let refused = world.cluster.store(late.clone()).await.unwrap_err();
-        assert_eq!(refused.reason, Reason::Conflict, "{late:?}: {refused}");
+        let refused = world.cluster.store(stale_write.clone()).await.unwrap_err();
+        assert_eq!(refused.reason, Reason::Conflict, "{stale_write:?}: {refused}");
     }
     let found = load(world, "fenced/").await;
     assert_eq!(found, BTreeMap::from(["fenced/new", "fenced/root"].map(|key| (key.to_owned(), b"2".to_vec()))));
 
-    // Where somebody removed the root, all of it is gone, and is written again whatever else is left.
+    // A deleted root means that the ledger is lost. The next write succeeds regardless of leftover records.
     world.cluster.load().await.unwrap();
     put(world, &[(ROOT_KEY, b"1")]).await;
     other.load().await.unwrap();
@@ -110,7 +110,7 @@ pub async fn a_record_that_another_wrote_is_not_written_over(world: &World) {
     delete(world, &[ROOT_KEY]).await;
     other.load().await.unwrap();
 
-    // What it has read anew it writes again; what it writes twice, as after an answer that was lost, is no conflict.
+    // Writes succeed after a reload. Repeating a write, as after a lost response, is not a conflict.
     world.cluster.load().await.unwrap();
     put(world, &[("fenced/root", b"3")]).await;
     other.store(write(&[("fenced/root", "3")], &[])).await.unwrap();
@@ -120,7 +120,7 @@ pub async fn a_record_that_another_wrote_is_not_written_over(world: &World) {
     assert!(load(world, "fenced/").await.is_empty());
 }
 
-pub async fn two_holders_share_no_lease(world: &World) {
+pub async fn lease_has_one_holder(world: &World) {
     let other = world.another().await;
     let lease = |cluster: &std::sync::Arc<dyn spoke_core::port::Cluster>, holder: &'static str, secs| {
         let cluster = cluster.clone();
@@ -131,19 +131,19 @@ pub async fn two_holders_share_no_lease(world: &World) {
     assert!(lease(&world.cluster, "a", 2).await, "the holder renews");
     let renewed = Instant::now();
     assert!(!lease(&other, "b", 2).await);
-    eventually("it runs out", || async { lease(&other, "b", 60).await.then_some(()) }).await;
-    assert!(renewed.elapsed() >= Duration::from_millis(1_900), "it was taken before its time");
+    eventually("the Lease expires", || async { lease(&other, "b", 60).await.then_some(()) }).await;
+    assert!(renewed.elapsed() >= Duration::from_millis(1_900), "the Lease was acquired before it expired");
     assert!(!lease(&world.cluster, "a", 2).await);
     assert!(lease(&other, "b", 60).await);
 
-    assert!(lease(&other, "b", 0).await, "what is given back");
-    assert!(lease(&world.cluster, "a", 60).await, "is free at once");
+    assert!(lease(&other, "b", 0).await, "the holder can release the Lease");
+    assert!(lease(&world.cluster, "a", 60).await, "a released Lease is free immediately");
     assert!(!lease(&other, "b", 60).await);
-    assert!(!lease(&other, "b", 0).await, "and is not another's to give");
+    assert!(!lease(&other, "b", 0).await, "only the holder can release the Lease");
     assert!(lease(&world.cluster, "a", 60).await);
 }
 
-pub async fn how_it_stands_is_written_and_events_lie_with_their_objects(world: &World) {
+pub async fn status_is_published_and_events_reference_their_objects(world: &World) {
     let publish = |key: &str, text: &str| world.cluster.publish(BTreeMap::from([(key.to_owned(), text.to_owned())]));
     publish("first", "one\ntwo\n").await.unwrap();
     publish("second", "three\n").await.unwrap();
@@ -158,9 +158,9 @@ pub async fn how_it_stands_is_written_and_events_lie_with_their_objects(world: &
     let role = world.applied(&role).await;
     let about = About::Object { identity: role.identity.clone(), version: "v1".into(), uid: role.uid.clone() };
     let uid = world.get(&status).await.unwrap().uid;
-    // Another connection never wrote the ConfigMap.
+    // Use a client that has never written the status ConfigMap.
     let other = world.another().await;
-    for (about, place, uid, identity) in
+    for (about, namespace, uid, identity) in
         [(About::Status, SYSTEM_NAMESPACE, uid, status), (about, "default", role.uid.clone(), role.identity)]
     {
         let note = Note {
@@ -173,14 +173,14 @@ pub async fn how_it_stands_is_written_and_events_lie_with_their_objects(world: &
             last_unix_millis: 1_700_000_060_000,
         };
         other.tell(note).await.unwrap();
-        let events = world.events(place).await;
-        let is_it =
+        let events = world.events(namespace).await;
+        let is_match =
             |event: &&serde_json::Value| event["involvedObject"]["uid"] == *uid && event["reason"] == "Contested";
-        let event = events.iter().find(is_it).unwrap_or_else(|| panic!("{place}: {events:?}"));
+        let event = events.iter().find(is_match).unwrap_or_else(|| panic!("{namespace}: {events:?}"));
         assert_eq!((&event["type"], &event["count"]), (&"Warning".into(), &3.into()));
         assert_eq!(event["lastTimestamp"], "2023-11-14T22:14:20Z");
-        // Kubectl shows no Events of a ClusterRole, whoever makes them.
-        let described = if place == SYSTEM_NAMESPACE { world.described(&identity).await } else { None };
+        // `kubectl describe` never shows Events for a ClusterRole.
+        let described = if namespace == SYSTEM_NAMESPACE { world.described(&identity).await } else { None };
         if let Some(described) = described {
             assert!(described.contains("Contested") && described.contains("x3 over"), "{described}");
         }

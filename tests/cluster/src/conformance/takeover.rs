@@ -1,4 +1,4 @@
-//! Objects that change hands: between bundles, from people to us, and back to nobody.
+//! Conformance cases for ownership changes: transfers between bundles, adoption and orphaning.
 
 use proto_model::variant::{Adopt, Ignore};
 use proto_model::{Identity, Permit, Settings};
@@ -41,13 +41,13 @@ pub async fn an_object_moves_between_bundles_and_is_never_deleted(world: &World)
     driver.assign_all(everything(), &[(BUNDLE, settings(), &rest), (OTHER, settings(), &moved)]);
     driver.until_words_of(OTHER, FINE).await;
     driver.until_words(FINE).await;
-    assert_eq!(uid(world, &a).await, before, "it was not made anew");
+    assert_eq!(uid(world, &a).await, before, "the object must not be recreated");
     let object = world.object(&a).await;
-    // What its former bundle alone had is gone, and so is that bundle's name.
+    // The previous bundle's field manager is removed, along with the fields that only it owned.
     assert_eq!(object["data"], json!({"one": "2"}));
     assert_eq!(managers(&object), ["drover/main/other"]);
 
-    // And back, while the other goes away as a whole.
+    // Transfer the object back and empty the other bundle.
     let both = [config(world, "a", json!({"one": "3"})), config(world, "b", json!({}))];
     driver.assign_all(everything(), &[(BUNDLE, settings(), &both), (OTHER, settings(), &[])]);
     driver.until_words(FINE).await;
@@ -56,7 +56,7 @@ pub async fn an_object_moves_between_bundles_and_is_never_deleted(world: &World)
     assert_eq!(world.object(&a).await["data"], json!({"one": "3"}));
 }
 
-pub async fn what_cannot_change_moves_and_is_made_anew(world: &World) {
+pub async fn immutable_object_is_recreated_on_transfer(world: &World) {
     let mut driver = Driver::new(world).await;
     let settings = Settings::default;
     let job = |image: &str| plain(world.job("j", image));
@@ -64,7 +64,7 @@ pub async fn what_cannot_change_moves_and_is_made_anew(world: &World) {
     driver.until_words(FINE).await;
     let id = world.identity("batch", "Job", "j");
     let before = uid(world, &id).await;
-    // Nothing but the new owner's word lets the old one go: no permit does.
+    // The permit allows no deletions, so only the new owner's replacement can delete the old Job.
     let none = Permit::default();
     driver.assign_all(none, &[(BUNDLE, settings(), &[]), (OTHER, settings(), &[job("registry.example/app:2")])]);
     driver.until_words_of(OTHER, FINE).await;
@@ -82,17 +82,17 @@ pub async fn a_bundle_that_replaces_another_takes_its_objects(world: &World) {
     let before = uid(world, &a).await;
     let replaces = Settings { replaces: vec![BUNDLE.into()], ..Settings::default() };
     driver.assign_all(everything(), &[(OTHER, replaces, &[config(world, "a", json!({"one": "1"}))])]);
-    // As long as the other wants it, it is not taken.
+    // The object is not transferred while the previous bundle still contains it.
     driver.until_words_of(OTHER, "belongs to bundle main/web").await;
-    // The permit of a removal that only hands over lets nothing go.
+    // A removal that only transfers objects needs no permitted deletions.
     driver.remove_with(Permit::default());
     driver.until_words_of(OTHER, FINE).await;
-    driver.until("the old name is gone", |report| report.variant.is_none().then_some(())).await;
+    driver.until("the replaced bundle is removed", |report| report.variant.is_none().then_some(())).await;
     assert_eq!(uid(world, &a).await, before);
     assert_eq!(world.object(&a).await["data"], json!({"one": "1"}));
 }
 
-pub async fn what_people_made_alike_is_adopted_and_a_removed_field_goes(world: &World) {
+pub async fn identical_object_is_adopted_and_removed_field_is_pruned(world: &World) {
     let mut driver = Driver::new(world).await;
     let theirs = config(world, "a", json!({"one": "1", "two": "2"}));
     world.apply_by_hand(&theirs).await;
@@ -107,11 +107,11 @@ pub async fn what_people_made_alike_is_adopted_and_a_removed_field_goes(world: &
 
     driver.assign(Settings::default(), &[config(world, "a", json!({"one": "1"}))]);
     driver.until_words(FINE).await;
-    assert_eq!(world.object(&a).await["data"], json!({"one": "1"}), "what Git has no more is gone");
+    assert_eq!(world.object(&a).await["data"], json!({"one": "1"}), "a field removed from Git must be pruned");
     assert_eq!(uid(world, &a).await, before);
 }
 
-pub async fn what_people_added_stays_when_the_rest_is_adopted(world: &World) {
+pub async fn adoption_keeps_manually_added_fields(world: &World) {
     let mut driver = Driver::new(world).await;
     let a = world.config_map_id("a");
     let mut by_hand = config(world, "a", json!({"ours": "1", "more": "1", "theirs": "1"}));
@@ -121,7 +121,11 @@ pub async fn what_people_added_stays_when_the_rest_is_adopted(world: &World) {
     driver.assign(adopt(Adopt::IfNoDiff), &[config(world, "a", json!({"ours": "1", "more": "1"}))]);
     driver.until_words(FINE).await;
     let object = world.object(&a).await;
-    assert_eq!(object["data"], json!({"ours": "1", "more": "1", "theirs": "1"}), "Git never had it");
+    assert_eq!(
+        object["data"],
+        json!({"ours": "1", "more": "1", "theirs": "1"}),
+        "fields that were never in Git must be kept"
+    );
     let metadata = &object["metadata"];
     assert_eq!(
         (&metadata["labels"]["policy"], &metadata["annotations"]["load-balancer"]),
@@ -130,10 +134,14 @@ pub async fn what_people_added_stays_when_the_rest_is_adopted(world: &World) {
     assert!(metadata["annotations"].get("kubectl.kubernetes.io/last-applied-configuration").is_none(), "{metadata}");
     driver.assign(adopt(Adopt::IfNoDiff), &[config(world, "a", json!({"ours": "2"}))]);
     driver.until_words(FINE).await;
-    assert_eq!(world.object(&a).await["data"], json!({"ours": "2", "theirs": "1"}), "what Git had goes");
+    assert_eq!(
+        world.object(&a).await["data"],
+        json!({"ours": "2", "theirs": "1"}),
+        "a field removed from Git must be pruned"
+    );
 }
 
-pub async fn what_is_left_alone_makes_no_difference_for_adoption(world: &World) {
+pub async fn adoption_skips_ignored_and_scaled_fields(world: &World) {
     let mut driver = Driver::new(world).await;
     let mut deployment = world.deployment("web", json!({}));
     deployment["spec"]["replicas"] = 1.into();
@@ -152,12 +160,12 @@ pub async fn what_is_left_alone_makes_no_difference_for_adoption(world: &World) 
     assert_eq!(world.object(&world.config_map_id("a")).await["data"], json!({"key": "theirs", "more": "1"}));
 }
 
-pub async fn what_git_drops_goes_though_a_tool_applied_it_as_well(world: &World) {
+pub async fn removed_field_is_pruned_even_if_kubectl_also_owns_it(world: &World) {
     let mut driver = Driver::new(world).await;
     driver.assign(Settings::default(), &[config(world, "a", json!({"one": "1", "old": "1", "kept": "1"}))]);
     driver.until_words(FINE).await;
     let a = world.config_map_id("a");
-    // The same values, so that no field of ours is taken.
+    // Apply the same values, so that Drover keeps ownership of its fields.
     let by_hand = config(world, "a", json!({"one": "1", "old": "1", "more": "1"}));
     live(world.apply_as("kubectl", &by_hand).await);
     let by_controller = config(world, "a", json!({"kept": "1"}));
@@ -168,7 +176,7 @@ pub async fn what_git_drops_goes_though_a_tool_applied_it_as_well(world: &World)
     assert_eq!(world.object(&a).await["data"], json!({"one": "2", "more": "1", "kept": "1"}));
 }
 
-pub async fn what_is_made_once_moves_as_it_is(world: &World) {
+pub async fn create_only_object_is_transferred_unchanged(world: &World) {
     let mut driver = Driver::new(world).await;
     let settings = Settings::default;
     let once = |value: &str| {
@@ -186,19 +194,19 @@ pub async fn what_is_made_once_moves_as_it_is(world: &World) {
     let object = world.object(&a).await;
     assert_eq!((uid(world, &a).await, &object["data"]["key"]), (before, &json!("1")));
     assert_eq!(managers(&object).iter().filter(|name| name.starts_with("drover/")).count(), 1, "{object}");
-    // It is the other's now: it goes with that.
+    // The other bundle now owns the object and prunes it.
     driver.assign_all(everything(), &[(OTHER, settings(), &[])]);
     driver.until_of(OTHER, "gone", |report| (report.objects == 0).then_some(())).await;
     assert_eq!(world.get(&a).await, None);
 }
 
-pub async fn what_differs_is_named_or_taken_over_when_asked(world: &World) {
+pub async fn differing_object_is_adopted_only_with_adopt_always(world: &World) {
     let mut driver = Driver::new(world).await;
     world.create(&config(world, "a", json!({"one": "theirs", "two": "2"}))).await;
     let ours = [config(world, "a", json!({"one": "ours"})), config(world, "b", json!({}))];
     driver.assign(Settings::default(), &ours);
-    let words = driver.until_words("exists, not ours").await;
-    assert!(words.contains("differs at /data/one"), "{words}");
+    let summary = driver.until_words("exists, not ours").await;
+    assert!(summary.contains("differs at /data/one"), "{summary}");
     let a = world.config_map_id("a");
     assert_eq!(world.object(&a).await["data"]["one"], "theirs", "nothing is changed");
     until_there(&mut driver, world, &world.config_map_id("b")).await;
@@ -208,7 +216,7 @@ pub async fn what_differs_is_named_or_taken_over_when_asked(world: &World) {
     assert_eq!(world.object(&a).await["data"], json!({"one": "ours"}));
 }
 
-pub async fn what_a_living_release_owns_is_not_taken(world: &World) {
+pub async fn object_of_existing_helm_release_is_not_adopted(world: &World) {
     let mut driver = Driver::new(world).await;
     let mut theirs = config(world, "a", json!({"one": "1"}));
     theirs["metadata"]["annotations"] =
@@ -219,8 +227,8 @@ pub async fn what_a_living_release_owns_is_not_taken(world: &World) {
     release["metadata"]["labels"] = json!({"owner": "helm", "name": "shop"});
     world.create(&release).await;
     driver.assign(adopt(Adopt::Always), &[config(world, "a", json!({"one": "1"}))]);
-    let words = driver.until_words("exists, not ours").await;
-    assert!(words.contains(&format!("Helm release {}/shop", world.namespace)), "{words}");
+    let summary = driver.until_words("exists, not ours").await;
+    assert!(summary.contains(&format!("Helm release {}/shop", world.namespace)), "{summary}");
 
     world.remove(&world.identity("", "Secret", "sh.helm.release.v1.shop.v1")).await;
     driver.skip(proto_model::limits::RETRY_MILLIS_MAX * 2);
@@ -229,7 +237,7 @@ pub async fn what_a_living_release_owns_is_not_taken(world: &World) {
     assert!(annotations.get("meta.helm.sh/release-name").is_none(), "{annotations}");
 }
 
-pub async fn a_bundle_that_adopts_nothing_says_so(world: &World) {
+pub async fn adopt_never_reports_existing_object(world: &World) {
     let mut driver = Driver::new(world).await;
     let manifest = config(world, "a", json!({"one": "1"}));
     world.create(&manifest).await;
@@ -239,7 +247,7 @@ pub async fn a_bundle_that_adopts_nothing_says_so(world: &World) {
     assert!(labels.get(OWNER_LABEL).is_none(), "{labels}");
 }
 
-pub async fn an_orphaned_bundle_leaves_everything_without_marks(world: &World) {
+pub async fn orphaning_removes_owner_labels(world: &World) {
     let mut driver = Driver::new(world).await;
     let mut labelled = config(world, "a", json!({"one": "1"}));
     labelled["metadata"]["labels"] = json!({"team": "shop"});
@@ -260,14 +268,14 @@ pub async fn an_orphaned_bundle_leaves_everything_without_marks(world: &World) {
     assert_eq!(world.object(&world.config_map_id("a")).await["metadata"]["labels"]["team"], "shop");
 }
 
-pub async fn a_lost_ledger_is_rebuilt_from_marks(world: &World) {
+pub async fn lost_ledger_is_rebuilt_from_owner_labels(world: &World) {
     let mut driver = Driver::new(world).await;
     let all = ["a", "b", "c"].map(|name| config(world, name, json!({"one": "1"})));
     driver.assign(Settings::default(), &all);
     driver.until_words(FINE).await;
     let before = uid(world, &world.config_map_id("a")).await;
 
-    // Somebody copied one of them, marks and all.
+    // Copy an object, including its owner label and annotation.
     let mut copy = config(world, "copy", json!({"one": "1"}));
     let marked = world.object(&world.config_map_id("a")).await["metadata"].clone();
     copy["metadata"]["labels"] = marked["labels"].clone();
@@ -275,7 +283,7 @@ pub async fn a_lost_ledger_is_rebuilt_from_marks(world: &World) {
     world.create(&copy).await;
 
     driver.restart(true).await;
-    // Git has dropped two of them meanwhile, and one is somebody's who took our marks off.
+    // Two objects leave Git, and one of them has its owner label and annotation removed by hand.
     let unmarked = json!({"metadata": {"labels": {OWNER_LABEL: null}, "annotations": {"drover.dev/owned-by": null}}});
     world.edit(&world.config_map_id("c"), unmarked).await;
     driver.assign(Settings::default(), &[config(world, "a", json!({"one": "1"}))]);
@@ -286,13 +294,13 @@ pub async fn a_lost_ledger_is_rebuilt_from_marks(world: &World) {
         }
     }
     driver.until_words(FINE).await;
-    assert_eq!(world.get(&world.config_map_id("b")).await, None, "what nobody wants is gone");
-    assert!(world.get(&world.config_map_id("c")).await.is_some(), "what is not marked stays");
-    assert!(world.get(&world.config_map_id("copy")).await.is_some(), "what we never applied stays");
-    assert_eq!(uid(world, &world.config_map_id("a")).await, before, "nothing is made anew");
+    assert_eq!(world.get(&world.config_map_id("b")).await, None, "an object removed from Git must be pruned");
+    assert!(world.get(&world.config_map_id("c")).await.is_some(), "an unlabelled object must be kept");
+    assert!(world.get(&world.config_map_id("copy")).await.is_some(), "an object Drover never applied must be kept");
+    assert_eq!(uid(world, &world.config_map_id("a")).await, before, "the object must not be recreated");
 }
 
-pub async fn nothing_is_done_again_after_a_restart(world: &World) {
+pub async fn restart_does_not_reapply(world: &World) {
     let mut driver = Driver::new(world).await;
     driver.assign(Settings::default(), &[config(world, "a", json!({"one": "1"}))]);
     driver.until_words(FINE).await;

@@ -1,4 +1,4 @@
-//! What watches tell.
+//! Conformance cases for watches.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use spoke_core::port::{Depth, Kind, Observation, Outcome, Reason};
 use super::World;
 use super::world::kind;
 
-pub async fn what_is_there_is_told_then_what_changes(world: &World) {
+pub async fn watch_lists_objects_then_streams_changes(world: &World) {
     let one = world.applied(&world.config_map("a", json!({"key": "1"}))).await;
     let mut foreign = world.config_map("foreign", json!({}));
     foreign["metadata"].as_object_mut().unwrap().remove("labels");
@@ -33,7 +33,7 @@ pub async fn an_object_that_loses_its_label_is_gone(world: &World) {
     world.edit(&one.identity, json!({"metadata": {"labels": null}})).await;
     assert_eq!(observer.next().await, Observation::Gone { identity: one.identity.clone(), uid: one.uid.clone() });
     let live = world.get(&one.identity).await.unwrap();
-    assert_eq!(live.uid, one.uid, "it is still there");
+    assert_eq!(live.uid, one.uid, "the object must still exist");
     assert_ne!(live.managed, one.managed);
 
     world.applied(&world.config_map("a", json!({}))).await;
@@ -41,7 +41,7 @@ pub async fn an_object_that_loses_its_label_is_gone(world: &World) {
     assert_eq!((back.uid, back.managed), (one.uid, one.managed));
 }
 
-pub async fn depth_decides_what_is_told(world: &World) {
+pub async fn watch_depth_selects_metadata_or_full_object(world: &World) {
     let one = world.applied(&world.config_map("a", json!({"key": "1"}))).await;
     let mut observer = world.watch(&[(kind("", "ConfigMap"), Depth::Metadata)]);
     let seen = observer.told_with(&one.uid).await;
@@ -60,7 +60,7 @@ pub async fn a_foreign_change_shows_in_metadata(world: &World) {
     let mut observer = world.watch(&[(kind("", "ConfigMap"), Depth::Metadata)]);
     observer.until_listed().await;
     world.edit(&one.identity, json!({"data": {"key": "theirs"}})).await;
-    // A watch that began anew tells again what was there.
+    // A restarted watch repeats the previous state.
     let is_ours = |seen: &Observation| matches!(seen, Observation::Seen(live) if live.managed == one.managed);
     observer.until(|seen| (matches!(seen, Observation::Seen(_)) && !is_ours(seen)).then_some(())).await;
     world.applied(&world.config_map("a", json!({"key": "1"}))).await;
@@ -69,30 +69,34 @@ pub async fn a_foreign_change_shows_in_metadata(world: &World) {
     assert_eq!(observer.next().await, Observation::Gone { identity: one.identity, uid: one.uid });
 }
 
-pub async fn what_goes_on_is_not_told_again(world: &World) {
+pub async fn unchanged_watch_is_not_restarted(world: &World) {
     world.applied(&world.config_map("a", json!({}))).await;
     let maps = (kind("", "ConfigMap"), Depth::Metadata);
     let accounts = (kind("", "ServiceAccount"), Depth::Metadata);
     let mut observer = world.watch(std::slice::from_ref(&maps));
     observer.until_listed().await;
     world.cluster.watch(BTreeMap::from([maps.clone(), accounts.clone()]), observer.sink());
-    // The API server's cache may have been behind: then what was made before is told now, for the first time.
+    // If the API server's cache lagged, the earlier object only arrives now, so skip it.
     let began = |seen: &Observation| if let Observation::Restarted(kind) = seen { Some(kind.clone()) } else { None };
     assert_eq!(observer.until(began).await, accounts.0);
     let listed = |seen: &Observation| if let Observation::Listed(kind) = seen { Some(kind.clone()) } else { None };
     assert_eq!(observer.until(listed).await, accounts.0);
 
-    // What is no longer watched is not told; when it is again, it is told from the beginning.
+    // A stopped watch sends nothing. Restarting it lists all objects again.
     world.cluster.watch(BTreeMap::from([accounts.clone()]), observer.sink());
     let two = world.applied(&world.config_map("b", json!({}))).await;
     let account = world.applied(&world.manifest("v1", "ServiceAccount", "a", json!({}))).await;
     assert_eq!(observer.next_live().await.identity, account.identity);
     world.cluster.watch(BTreeMap::from([maps.clone(), accounts]), observer.sink());
     observer.until(|seen| (*seen == Observation::Restarted(maps.0.clone())).then_some(())).await;
-    assert_eq!(observer.told_with(&two.uid).await.identity, two.identity, "made meanwhile");
+    assert_eq!(
+        observer.told_with(&two.uid).await.identity,
+        two.identity,
+        "the object created in between must be listed"
+    );
 }
 
-pub async fn a_kind_is_lost_until_it_exists(world: &World) {
+pub async fn watch_fails_until_the_kind_exists(world: &World) {
     let (definition, group) = world.definition();
     let widgets = Kind { version: "v1".into(), ..kind(&group, "Widget") };
     let mut observer = world.watch(&[(widgets.clone(), Depth::Whole)]);
@@ -110,7 +114,7 @@ pub async fn a_kind_is_lost_until_it_exists(world: &World) {
     assert_eq!(observer.next_live().await.uid, live.uid);
 }
 
-pub async fn a_kind_that_goes_takes_its_objects(world: &World) {
+pub async fn deleting_a_crd_reports_its_objects_gone(world: &World) {
     let (definition, group) = world.definition();
     let defined = world.applied(&definition).await;
     let live = world.applied_once_known(&world.widget(&group, "w", json!({"size": 1}))).await;

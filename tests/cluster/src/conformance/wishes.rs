@@ -1,4 +1,4 @@
-//! What objects ask for in their annotations, and bundles in their settings.
+//! Conformance cases for per-object apply and prune annotations, ignore rules, autoscalers and hooks.
 
 use proto_model::variant::Ignore;
 use proto_model::{Identity, Permit, Settings, limits};
@@ -13,18 +13,18 @@ fn config(world: &World, name: &str, value: &str) -> Json {
     plain(world.config_map(name, json!({"key": value})))
 }
 
-fn asking(mut manifest: Json, annotation: &str, value: &str) -> Json {
+fn annotated(mut manifest: Json, annotation: &str, value: &str) -> Json {
     manifest["metadata"]["annotations"][annotation] = value.into();
     manifest
 }
 
-pub async fn what_asks_to_be_kept_stays_without_marks(world: &World) {
+pub async fn keep_policy_orphans_the_object(world: &World) {
     let mut driver = Driver::new(world).await;
-    let kept = asking(config(world, "a", "1"), "helm.sh/resource-policy", "keep");
+    let kept = annotated(config(world, "a", "1"), "helm.sh/resource-policy", "keep");
     let rest = config(world, "b", "1");
     driver.assign(Settings::default(), &[kept, rest.clone(), config(world, "c", "1")]);
     driver.until_words(FINE).await;
-    // What stays is not among what the permit lets go.
+    // A kept object does not count towards the permitted deletions.
     let one = Permit { deletions: 1, ..Permit::default() };
     driver.assign_all(one, &[(super::driver::BUNDLE, Settings::default(), &[rest])]);
     driver.until("applied", |report| (report.objects == 1).then_some(())).await;
@@ -35,9 +35,9 @@ pub async fn what_asks_to_be_kept_stays_without_marks(world: &World) {
     assert_eq!(world.get(&world.config_map_id("c")).await, None);
 }
 
-pub async fn what_asks_for_a_word_waits_for_it(world: &World) {
+pub async fn prune_confirm_waits_for_approval(world: &World) {
     let mut driver = Driver::new(world).await;
-    driver.assign(Settings::default(), &[asking(config(world, "a", "1"), "drover.dev/prune", "confirm")]);
+    driver.assign(Settings::default(), &[annotated(config(world, "a", "1"), "drover.dev/prune", "confirm")]);
     driver.until_words(FINE).await;
     driver.assign(Settings::default(), &[]);
     driver.until_words("Failed").await;
@@ -48,18 +48,18 @@ pub async fn what_asks_for_a_word_waits_for_it(world: &World) {
     assert_eq!(world.get(&world.config_map_id("a")).await, None);
 }
 
-pub async fn what_goes_first_is_gone_before_its_successor_comes(world: &World) {
+pub async fn prune_first_deletes_before_applying(world: &World) {
     let mut driver = Driver::new(world).await;
-    let mut first = asking(config(world, "a", "1"), "drover.dev/prune", "first");
+    let mut first = annotated(config(world, "a", "1"), "drover.dev/prune", "first");
     first["metadata"]["finalizers"] = json!(["example.com/hold"]);
     driver.assign(Settings::default(), &[first]);
     driver.until_words(FINE).await;
     driver.assign(Settings::default(), &[config(world, "b", "1")]);
-    // Finalizers are shown, and never taken off by us.
+    // The spoke reports finalizers but never removes them.
     driver.until_words("waits for finalizer example.com/hold").await;
     driver.skip(limits::RETRY_MILLIS_MAX * 2);
     driver.work(300).await;
-    assert_eq!(world.get(&world.config_map_id("b")).await, None, "not before the other is gone");
+    assert_eq!(world.get(&world.config_map_id("b")).await, None, "the new object must wait for the deletion");
     world.edit(&world.config_map_id("a"), json!({"metadata": {"finalizers": null}})).await;
     driver.skip(limits::RETRY_MILLIS_MAX * 2);
     driver.until_words(FINE).await;
@@ -67,9 +67,9 @@ pub async fn what_goes_first_is_gone_before_its_successor_comes(world: &World) {
     assert!(world.get(&world.config_map_id("b")).await.is_some());
 }
 
-pub async fn what_is_made_once_is_never_changed(world: &World) {
+pub async fn create_only_object_is_never_updated(world: &World) {
     let mut driver = Driver::new(world).await;
-    let once = |name: &str, value: &str| asking(config(world, name, value), "drover.dev/apply", "createOnly");
+    let once = |name: &str, value: &str| annotated(config(world, name, value), "drover.dev/apply", "createOnly");
     world.create(&config(world, "theirs", "theirs")).await;
     driver.assign(Settings::default(), &[once("a", "1"), once("theirs", "1")]);
     driver.until_words(FINE).await;
@@ -81,18 +81,18 @@ pub async fn what_is_made_once_is_never_changed(world: &World) {
     world.edit(&a, json!({"data": {"key": "by hand"}})).await;
     driver.work(500).await;
     assert_eq!(world.object(&a).await["data"]["key"], "by hand");
-    // Gone, it is made again.
+    // It is recreated if it is deleted.
     world.remove(&a).await;
     until_there(&mut driver, world, &a).await;
     assert_eq!(world.object(&a).await["data"]["key"], "2");
-    // It is ours, and goes with its bundle; the other never was.
+    // The object that Drover created is pruned; the one that already existed is kept.
     driver.assign(Settings::default(), &[]);
     driver.until_words(FINE).await;
     assert_eq!(world.get(&a).await, None);
     assert!(world.get(&world.config_map_id("theirs")).await.is_some());
 }
 
-pub async fn what_cannot_change_is_made_anew_where_it_asks_for_that(world: &World) {
+pub async fn replace_annotation_recreates_immutable_object(world: &World) {
     let mut driver = Driver::new(world).await;
     let fixed = |value: &str| {
         let mut config = config(world, "a", value);
@@ -106,14 +106,14 @@ pub async fn what_cannot_change_is_made_anew_where_it_asks_for_that(world: &Worl
     driver.assign(Settings::default(), &[fixed("2")]);
     driver.until_words("annotate it drover.dev/replace: recreate").await;
     assert_eq!(world.object(&a).await["data"]["key"], "1");
-    driver.assign(Settings::default(), &[asking(fixed("2"), "drover.dev/replace", "recreate")]);
+    driver.assign(Settings::default(), &[annotated(fixed("2"), "drover.dev/replace", "recreate")]);
     driver.until_words(FINE).await;
     let after = world.get(&a).await.unwrap();
     assert_ne!(after.uid, before);
     assert_eq!(world.object(&a).await["data"]["key"], "2");
 }
 
-pub async fn hands_are_kept_off_what_asks_for_it(world: &World) {
+pub async fn reconcile_disabled_stops_updates_and_deletion(world: &World) {
     let mut driver = Driver::new(world).await;
     driver.assign(Settings::default(), &[config(world, "a", "1"), config(world, "b", "1")]);
     driver.until_words(FINE).await;
@@ -125,7 +125,7 @@ pub async fn hands_are_kept_off_what_asks_for_it(world: &World) {
     driver.until_words("Waiting").await;
     put_right(&mut driver, world, &world.config_map_id("b"), "/data/key", "2").await;
     assert_eq!(world.object(&a).await["data"]["key"], "by hand");
-    // Nor is it deleted.
+    // The object is not pruned either.
     driver.assign(Settings::default(), &[config(world, "b", "2")]);
     driver.until_words("is left alone").await;
     driver.assign(Settings::default(), &[config(world, "a", "2"), config(world, "b", "2")]);
@@ -143,23 +143,27 @@ pub async fn an_ignored_field_is_set_once_and_left_to_others(world: &World) {
     driver.assign(settings(), &[with("1", "1")]);
     driver.until_words(FINE).await;
     let a = world.config_map_id("a");
-    assert_eq!(world.object(&a).await["data"], json!({"key": "1", "more": "1"}), "sent when it is made");
+    assert_eq!(world.object(&a).await["data"], json!({"key": "1", "more": "1"}), "the field must be set on creation");
     driver.assign(settings(), &[with("2", "2")]);
     driver.until_words(FINE).await;
-    assert_eq!(world.object(&a).await["data"], json!({"key": "1", "more": "2"}), "not changed, and not removed");
+    assert_eq!(
+        world.object(&a).await["data"],
+        json!({"key": "1", "more": "2"}),
+        "the field must not be changed or removed"
+    );
     world.edit(&a, json!({"data": {"key": "theirs"}})).await;
     driver.work(700).await;
-    assert_eq!(world.object(&a).await["data"]["key"], "theirs", "theirs to change");
+    assert_eq!(world.object(&a).await["data"]["key"], "theirs", "a change to the field must be kept");
     driver.assign(settings(), &[with("3", "3")]);
     driver.until_words(FINE).await;
     assert_eq!(world.object(&a).await["data"], json!({"key": "theirs", "more": "3"}));
-    // Another field is put right as ever, and the ignored one stays.
+    // Drift in another field is still corrected, without touching the ignored field.
     world.edit(&a, json!({"data": {"more": "drift", "key": "again"}})).await;
     put_right(&mut driver, world, &a, "/data/more", "3").await;
     assert_eq!(world.object(&a).await["data"]["key"], "again");
 }
 
-pub async fn what_scales_a_workload_counts_its_replicas(world: &World) {
+pub async fn autoscaler_owns_replicas(world: &World) {
     let mut driver = Driver::new(world).await;
     let deployment = |name: &str, image: &str| {
         let mut deployment = world.deployment(name, json!({}));
@@ -172,7 +176,7 @@ pub async fn what_scales_a_workload_counts_its_replicas(world: &World) {
             "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": of}}});
         plain(world.manifest("autoscaling/v2", "HorizontalPodAutoscaler", name, fields))
     };
-    // One is scaled by the bundle's own autoscaler, one by somebody's, one by nobody's.
+    // `near` has an autoscaler in the bundle, `far` has one outside it, and `fixed` has none.
     world.create(&scaler("theirs", "far")).await;
     let all = |image: &str| {
         [deployment("near", image), deployment("far", image), deployment("fixed", image), scaler("ours", "near")]
@@ -191,7 +195,7 @@ pub async fn what_scales_a_workload_counts_its_replicas(world: &World) {
         assert_eq!(object["spec"]["replicas"], replicas, "{name}");
         assert_eq!(object["spec"]["template"]["spec"]["containers"][0]["image"], "registry.example/app:2", "{name}");
     }
-    // What scales comes later: from then on it counts.
+    // An autoscaler that is created later also takes over the replicas.
     world.create(&scaler("later", "fixed")).await;
     world.scale(&id("fixed"), 4).await;
     driver.work(700).await;
@@ -203,7 +207,7 @@ pub async fn what_scales_a_workload_counts_its_replicas(world: &World) {
     assert!(!drifted);
 }
 
-pub async fn a_webhook_waits_for_what_it_calls(world: &World) {
+pub async fn webhook_waits_for_its_service_endpoint(world: &World) {
     let mut driver = Driver::new(world).await;
     let name = format!("{}.example.com", world.namespace);
     let webhook = json!({
@@ -236,35 +240,35 @@ pub async fn a_webhook_waits_for_what_it_calls(world: &World) {
     driver.until("the bundle is gone", |report| report.variant.is_none().then_some(())).await;
 }
 
-pub async fn a_hook_runs_once_and_is_cleaned_away(world: &World) {
+pub async fn hook_runs_once_and_is_deleted(world: &World) {
     let mut driver = Driver::new(world).await;
-    let hook = |image: &str| asking(plain(world.job("hook", image)), "drover.dev/hook-delete", "succeeded");
+    let hook = |image: &str| annotated(plain(world.job("hook", image)), "drover.dev/hook-delete", "succeeded");
     driver.assign(Settings::default(), &[hook("registry.example/app:1"), config(world, "a", "1")]);
     driver.until_words(FINE).await;
     let job = world.identity("batch", "Job", "hook");
-    gone(&mut driver, world, &job).await;
+    until_deleted(&mut driver, world, &job).await;
     driver.work(700).await;
     driver.until_words(FINE).await;
-    assert_eq!(world.get(&job).await, None, "its outcome is kept: it does not run again");
-    // Nor does it after a restart, or when something else changes.
+    assert_eq!(world.get(&job).await, None, "a completed hook must not run again");
+    // The hook does not run again after a restart or an unrelated change.
     driver.restart(false).await;
     driver.assign(Settings::default(), &[hook("registry.example/app:1"), config(world, "a", "2")]);
     driver.until_words(FINE).await;
     driver.work(500).await;
     assert_eq!(world.get(&job).await, None);
-    // Other content is another run.
+    // Changing the hook runs it again.
     driver.assign(Settings::default(), &[hook("registry.example/app:2"), config(world, "a", "2")]);
     until_there(&mut driver, world, &job).await;
     driver.until_words(FINE).await;
-    gone(&mut driver, world, &job).await;
+    until_deleted(&mut driver, world, &job).await;
 }
 
-async fn gone(driver: &mut Driver, world: &World, identity: &Identity) {
+async fn until_deleted(driver: &mut Driver, world: &World, identity: &Identity) {
     for _ in 0..600 {
         driver.work(100).await;
         if world.get(identity).await.is_none() {
             return;
         }
     }
-    panic!("{identity} is still there");
+    panic!("{identity} was not deleted");
 }

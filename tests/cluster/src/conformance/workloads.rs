@@ -1,4 +1,4 @@
-//! What controllers make of workloads.
+//! Conformance cases for the status that controllers write to workloads.
 
 use proto_model::Identity;
 use serde_json::{Value as Json, json};
@@ -7,11 +7,16 @@ use super::World;
 use super::manifests::workload;
 use super::world::eventually;
 
-async fn status_until(world: &World, identity: &Identity, what: &str, fits: impl Fn(&Json) -> bool) -> Json {
-    eventually(what, || async {
+async fn status_until(
+    world: &World,
+    identity: &Identity,
+    description: &str,
+    predicate: impl Fn(&Json) -> bool,
+) -> Json {
+    eventually(description, || async {
         let live = world.get(identity).await?;
         let object = live.object?;
-        fits(&object).then(|| object.as_ref().clone())
+        predicate(&object).then(|| object.as_ref().clone())
     })
     .await
 }
@@ -32,17 +37,17 @@ pub async fn a_deployment_becomes_available(world: &World) {
     let available = |object: &Json| {
         observed(object) && object["status"]["availableReplicas"] == 2 && condition(object, "Available")
     };
-    let object = status_until(world, &live.identity, "it is available", available).await;
+    let object = status_until(world, &live.identity, "the Deployment is available", available).await;
     assert_eq!(object["status"]["updatedReplicas"], 2);
     assert!(condition(&object, "Progressing"));
     let now = world.get(&live.identity).await.unwrap();
-    assert_eq!(now.managed, live.managed, "progress is no drift");
+    assert_eq!(now.managed, live.managed, "status updates must not count as drift");
 
     manifest["spec"]["replicas"] = 0.into();
     let scaled = world.applied(&manifest).await;
     assert_eq!(scaled.object.unwrap()["metadata"]["generation"], 2);
     let none = |object: &Json| observed(object) && object["status"].get("availableReplicas").is_none();
-    status_until(world, &live.identity, "it is scaled to nothing", none).await;
+    status_until(world, &live.identity, "the Deployment is scaled to zero", none).await;
 }
 
 pub async fn a_stateful_set_becomes_ready(world: &World) {
@@ -57,7 +62,7 @@ pub async fn a_stateful_set_becomes_ready(world: &World) {
             && status["updatedReplicas"] == 2
             && status["currentRevision"] == status["updateRevision"]
     };
-    status_until(world, &live.identity, "it is ready", ready).await;
+    status_until(world, &live.identity, "the StatefulSet is ready", ready).await;
     assert_eq!(world.get(&live.identity).await.unwrap().managed, live.managed);
 }
 
@@ -71,26 +76,26 @@ pub async fn a_daemon_set_becomes_ready(world: &World) {
             && status["updatedNumberScheduled"] == 1
             && status["numberReady"] == 1
     };
-    status_until(world, &live.identity, "it is ready", ready).await;
+    status_until(world, &live.identity, "the DaemonSet is ready", ready).await;
 }
 
 pub async fn a_job_completes(world: &World) {
     let manifest = world.job("j", "registry.example/app:1");
     let live = world.applied(&manifest).await;
     let done = |object: &Json| condition(object, "Complete");
-    let object = status_until(world, &live.identity, "it is complete", done).await;
+    let object = status_until(world, &live.identity, "the Job is complete", done).await;
     assert_eq!(object["status"]["succeeded"], 1);
     assert!(object["status"]["completionTime"].is_string());
     let again = world.applied(&manifest).await;
     assert_eq!(again.managed, live.managed);
-    assert!(condition(&again.object.unwrap(), "Complete"), "an apply does not run it again");
+    assert!(condition(&again.object.unwrap(), "Complete"), "an apply must not rerun the Job");
 }
 
-pub async fn a_finished_job_goes_when_its_time_is_over(world: &World) {
+pub async fn finished_job_is_deleted_after_its_ttl(world: &World) {
     let mut manifest = world.job("j", "registry.example/app:1");
     manifest["spec"]["ttlSecondsAfterFinished"] = 0.into();
     let live = world.applied(&manifest).await;
-    eventually("it is gone", || async {
+    eventually("the Job is deleted", || async {
         world.get(&live.identity).await.is_none_or(|live| live.deleting).then_some(())
     })
     .await;
@@ -101,8 +106,8 @@ pub async fn a_suspended_job_waits(world: &World) {
     manifest["spec"]["suspend"] = true.into();
     let live = world.applied(&manifest).await;
     let suspended = |object: &Json| condition(object, "Suspended");
-    status_until(world, &live.identity, "it says so", suspended).await;
+    status_until(world, &live.identity, "the Job is suspended", suspended).await;
     manifest["spec"]["suspend"] = false.into();
     world.applied(&manifest).await;
-    status_until(world, &live.identity, "it is complete", |object| condition(object, "Complete")).await;
+    status_until(world, &live.identity, "the Job is complete", |object| condition(object, "Complete")).await;
 }

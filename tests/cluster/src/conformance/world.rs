@@ -1,4 +1,4 @@
-//! The cluster that a case runs in: through the port, and by the hands of somebody else.
+//! The fixture of a conformance case: a cluster accessed both through the spoke's port and as an external client.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -15,32 +15,31 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 /// The field manager of most cases.
 pub const MANAGER: &str = "drover/main/x";
-/// How long anything may take. A loaded machine takes its time; a failure is the exception.
+/// Timeout for every wait. It is generous because the machine may be under load and timeouts are rare.
 const PATIENCE: Duration = tests_tools::fleet::WAIT;
 
 /// A cluster and a namespace for one case.
 pub struct World {
-    /// The cluster, through the port.
     pub cluster: Arc<dyn Cluster>,
-    /// A namespace that is the case's own and exists.
+    /// An existing namespace that only this case uses.
     pub namespace: String,
     hands: Hands,
 }
 
-/// Somebody else who works on the cluster.
+/// Direct access to the cluster, for changes made outside Drover.
 enum Hands {
     Memory(Memory),
     Kube(Arc<tests_tools::Client>),
 }
 
 impl World {
-    /// A cluster in memory, of its own.
+    /// Creates a separate in-memory cluster for the case.
     pub async fn memory(case: &str) -> Self {
         let memory = Memory::volatile(case);
         Self::new(case, Arc::new(memory.clone()), Hands::Memory(memory)).await
     }
 
-    /// A connection of its own to the real cluster that all cases share.
+    /// Opens a new connection to the real cluster that all cases share.
     pub async fn kube(case: &str) -> Self {
         let real = tokio::task::spawn_blocking(shared).await.unwrap();
         let cluster = connect(&real).await;
@@ -51,8 +50,8 @@ impl World {
         let namespace: String = case.replace('_', "-").chars().take(63).collect();
         let namespace = namespace.trim_end_matches('-').to_owned();
         let world = Self { cluster, namespace, hands };
-        let made = world.run(Op::EnsureNamespace(world.namespace.clone())).await;
-        assert_eq!(made, Outcome::NamespaceReady);
+        let created = world.run(Op::EnsureNamespace(world.namespace.clone())).await;
+        assert_eq!(created, Outcome::NamespaceReady);
         world
     }
 
@@ -73,7 +72,6 @@ impl World {
         }
     }
 
-    /// Carries out a request.
     pub async fn run(&self, op: Op) -> Outcome {
         self.cluster.execute(op).await
     }
@@ -89,49 +87,47 @@ impl World {
         self.run(Op::Apply { manifest, manager, dry_run: false }).await
     }
 
-    /// Asks what an apply would do.
     pub async fn dry_run(&self, manifest: &Json) -> Outcome {
         self.run(Op::Apply { manifest: manifest.clone(), manager: MANAGER.into(), dry_run: true }).await
     }
 
-    /// Applies, which must succeed.
+    /// Applies and panics on failure.
     pub async fn applied(&self, manifest: &Json) -> Live {
         live(self.apply(manifest).await)
     }
 
-    /// Applies, which must be refused.
+    /// Applies and panics on success.
     pub async fn refused(&self, manifest: &Json) -> Failure {
         failure(self.apply(manifest).await)
     }
 
-    /// Applies as soon as the kind is there.
+    /// Retries the apply until the kind is served.
     pub async fn applied_once_known(&self, manifest: &Json) -> Live {
         eventually("the kind is served", || async {
             match self.apply(manifest).await {
                 Outcome::Applied(live) => Some(live),
                 Outcome::Failed(failure) if failure.reason == Reason::NoSuchKind => None,
-                other => panic!("not applied: {other:?}"),
+                other => panic!("apply failed: {other:?}"),
             }
         })
         .await
     }
 
-    /// Reads an object.
     pub async fn get(&self, identity: &Identity) -> Option<Live> {
         let op = Op::Get { identity: identity.clone(), version: "v1".into() };
         match self.run(op).await {
             Outcome::Got(found) => found,
-            other => panic!("{identity} can't be read: {other:?}"),
+            other => panic!("cannot read {identity}: {other:?}"),
         }
     }
 
-    /// Reads an object that must be there, whole.
+    /// Reads the full object and panics if it does not exist.
     pub async fn object(&self, identity: &Identity) -> Json {
-        let live = self.get(identity).await.unwrap_or_else(|| panic!("{identity} is not there"));
+        let live = self.get(identity).await.unwrap_or_else(|| panic!("{identity} does not exist"));
         live.object.unwrap().as_ref().clone()
     }
 
-    /// Deletes an object as it is now.
+    /// Deletes an object at its current resourceVersion.
     pub async fn delete(&self, identity: &Identity, uid: &str) -> Outcome {
         let get = Op::Get { identity: identity.clone(), version: "v1".into() };
         let present = match self.run(get).await {
@@ -141,22 +137,21 @@ impl World {
         self.delete_at(identity, uid, &present).await
     }
 
-    /// Deletes an object as it was at a resourceVersion.
+    /// Deletes an object with UID and resourceVersion preconditions.
     pub async fn delete_at(&self, identity: &Identity, uid: &str, resource_version: &str) -> Outcome {
         let (uid, resource_version) = (uid.to_owned(), resource_version.to_owned());
         let (identity, version) = (identity.clone(), "v1".into());
         self.run(Op::Delete { identity, version, uid, resource_version, orphan: false }).await
     }
 
-    /// Watches kinds from now on.
     pub fn watch(&self, kinds: &[(Kind, Depth)]) -> Observer {
-        let (tell, told) = unbounded_channel();
-        let sink = Arc::new(move |seen| drop(tell.send(seen)));
+        let (sender, receiver) = unbounded_channel();
+        let sink = Arc::new(move |seen| drop(sender.send(seen)));
         self.cluster.watch(kinds.iter().cloned().collect::<BTreeMap<_, _>>(), sink.clone());
-        Observer { told, namespace: self.namespace.clone(), sink }
+        Observer { told: receiver, namespace: self.namespace.clone(), sink }
     }
 
-    /// Somebody else changes an object, by JSON merge patch.
+    /// Applies a JSON merge patch as an external client.
     pub async fn edit(&self, identity: &Identity, patch: Json) {
         match &self.hands {
             Hands::Memory(memory) => {
@@ -170,7 +165,7 @@ impl World {
         }
     }
 
-    /// A controller writes an object's status.
+    /// Writes an object's status as a controller would.
     pub async fn edit_status(&self, identity: &Identity, status: Json) {
         let patch = serde_json::json!({"status": status});
         match &self.hands {
@@ -182,7 +177,7 @@ impl World {
         }
     }
 
-    /// A client that may list nothing; in memory, nobody may, until [`World::see_again`].
+    /// Returns a client without list permission. In memory this affects all clients until `allow_listing` is called.
     pub async fn blind(&self) -> Arc<dyn Cluster> {
         match &self.hands {
             Hands::Memory(memory) => {
@@ -202,14 +197,14 @@ impl World {
         }
     }
 
-    /// Ends what [`World::blind`] began.
+    /// Undoes `without_list_permission`.
     pub fn see_again(&self) {
         if let Hands::Memory(memory) = &self.hands {
             memory.with_state(|state, _| state.allow());
         }
     }
 
-    /// Somebody else makes an object.
+    /// Creates an object as an external client.
     pub async fn create(&self, manifest: &Json) {
         match &self.hands {
             Hands::Memory(memory) => {
@@ -223,7 +218,6 @@ impl World {
         }
     }
 
-    /// The Events of a namespace.
     pub async fn events(&self, namespace: &str) -> Vec<Json> {
         match &self.hands {
             Hands::Memory(memory) => memory.with_state(|state, _| {
@@ -242,20 +236,20 @@ impl World {
         }
     }
 
-    /// What `kubectl describe` shows of an object; nothing in memory.
+    /// The output of `kubectl describe`, or `None` for the in-memory cluster.
     pub async fn described(&self, identity: &Identity) -> Option<String> {
         match &self.hands {
             Hands::Memory(_) => None,
             Hands::Kube(_) => {
                 let kind = format!("{}.{}", identity.kind.kind, identity.kind.group);
                 let kind = kind.trim_end_matches('.');
-                let place = if identity.namespace.is_empty() { "default" } else { &identity.namespace };
-                Some(self.kubectl(&["describe", kind, &identity.name, "-n", place]).await)
+                let namespace = if identity.namespace.is_empty() { "default" } else { &identity.namespace };
+                Some(self.kubectl(&["describe", kind, &identity.name, "-n", namespace]).await)
             }
         }
     }
 
-    /// Somebody else makes an object with `kubectl apply`, client-side.
+    /// Creates an object with client-side `kubectl apply`.
     pub async fn apply_by_hand(&self, manifest: &Json) {
         match &self.hands {
             Hands::Memory(memory) => {
@@ -272,7 +266,7 @@ impl World {
         }
     }
 
-    /// An autoscaler scales an object.
+    /// Scales an object as an autoscaler would.
     pub async fn scale(&self, identity: &Identity, replicas: u32) {
         let manager = "kube-controller-manager";
         match &self.hands {
@@ -288,7 +282,7 @@ impl World {
         }
     }
 
-    /// Somebody else deletes an object, and does not wait for its end.
+    /// Deletes an object as an external client, without waiting for finalizers.
     pub async fn remove(&self, identity: &Identity) {
         match &self.hands {
             Hands::Memory(memory) => {
@@ -300,13 +294,13 @@ impl World {
 }
 
 impl World {
-    /// What TLS needs once per process.
+    /// Installs the process-wide TLS crypto provider.
     pub fn install_provider() {
-        // A second test of the process finds it installed.
+        // Fails if another test in this process has already installed it.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     }
 
-    /// What kubectl prints, in the real cluster alone.
+    /// Runs kubectl and returns its output. Requires the real cluster.
     pub async fn kubectl(&self, args: &[&str]) -> String {
         let Hands::Kube(real) = &self.hands else { panic!("no kubectl for a cluster in memory") };
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
@@ -315,7 +309,7 @@ impl World {
     }
 }
 
-/// What a watch tells.
+/// Receives the observations of a watch.
 pub struct Observer {
     told: UnboundedReceiver<Observation>,
     namespace: String,
@@ -323,18 +317,16 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// Where the watch tells it.
     pub fn sink(&self) -> Arc<dyn Fn(Observation) + Send + Sync> {
         self.sink.clone()
     }
 
-    /// The next observation that is about the case: of its namespace, of the cluster's scope, or
-    /// of a kind as a whole.
+    /// Returns the next observation, skipping objects outside the case's namespace.
     pub async fn next(&mut self) -> Observation {
         let deadline = tokio::time::Instant::now() + PATIENCE;
         loop {
             let seen = tokio::time::timeout_at(deadline, self.told.recv()).await;
-            let seen = seen.expect("the watch tells nothing").expect("the watch ended");
+            let seen = seen.expect("timed out waiting for a watch event").expect("the watch ended");
             let elsewhere = match &seen {
                 Observation::Seen(live) => live.identity.namespace != self.namespace,
                 Observation::Gone { identity, .. } => identity.namespace != self.namespace,
@@ -346,37 +338,37 @@ impl Observer {
         }
     }
 
-    /// Skips what is told until something fits.
-    pub async fn until<T>(&mut self, mut fits: impl FnMut(&Observation) -> Option<T>) -> T {
+    /// Skips observations until the predicate matches.
+    pub async fn until<T>(&mut self, mut predicate: impl FnMut(&Observation) -> Option<T>) -> T {
         loop {
-            if let Some(found) = fits(&self.next().await) {
+            if let Some(found) = predicate(&self.next().await) {
                 return found;
             }
         }
     }
 
-    /// Skips until the kind was told whole.
+    /// Skips observations until the initial list is complete.
     pub async fn until_listed(&mut self) {
         self.until(|seen| matches!(seen, Observation::Listed(_)).then_some(())).await;
     }
 
-    /// An object, once its kind was told whole. An API server may list from a cache that is behind: then it tells the object
-    /// afterwards.
+    /// Returns the object once it has been seen and the initial list is complete. The API server may list from a stale
+    /// cache and send the object afterwards.
     pub async fn told_with(&mut self, uid: &str) -> Live {
-        let (mut told, mut is_listed) = (None, false);
+        let (mut receiver, mut is_listed) = (None, false);
         loop {
             match self.next().await {
-                Observation::Seen(live) if live.uid == uid => told = Some(live),
+                Observation::Seen(live) if live.uid == uid => receiver = Some(live),
                 Observation::Listed(_) => is_listed = true,
                 _ => {}
             }
-            if let Some(live) = told.take_if(|_| is_listed) {
+            if let Some(live) = receiver.take_if(|_| is_listed) {
                 return live;
             }
         }
     }
 
-    /// The next object that is seen.
+    /// Returns the next added or modified object.
     pub async fn next_live(&mut self) -> Live {
         self.until(|seen| match seen {
             Observation::Seen(live) => Some(live.clone()),
@@ -386,31 +378,31 @@ impl Observer {
     }
 }
 
-/// Waits until something is so.
-pub async fn eventually<T, F: Future<Output = Option<T>>>(what: &str, mut ask: impl FnMut() -> F) -> T {
+/// Polls until `poll` returns a value, and panics on timeout.
+pub async fn eventually<T, F: Future<Output = Option<T>>>(description: &str, mut poll: impl FnMut() -> F) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        if let Some(found) = ask().await {
+        if let Some(found) = poll().await {
             return found;
         }
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
+        assert!(Instant::now() < deadline, "timed out after {PATIENCE:?} waiting until {description}");
         tokio::time::sleep(Duration::from_millis(30)).await;
     }
 }
 
-/// The object of an apply that succeeded.
+/// Unwraps a successful apply.
 pub fn live(outcome: Outcome) -> Live {
     match outcome {
         Outcome::Applied(live) => live,
-        other => panic!("not applied: {other:?}"),
+        other => panic!("apply failed: {other:?}"),
     }
 }
 
-/// The failure of a request that failed.
+/// Unwraps a failed request.
 pub fn failure(outcome: Outcome) -> Failure {
     match outcome {
         Outcome::Failed(failure) => failure,
-        other => panic!("not refused: {other:?}"),
+        other => panic!("expected a failure, got {other:?}"),
     }
 }
 
@@ -458,7 +450,7 @@ async fn connect(real: &tests_tools::Client) -> Arc<dyn Cluster> {
     Arc::new(KubeCluster::connect(&access, packs(real)).await.unwrap())
 }
 
-/// Where the ledger goes when the cluster has no room; clients of one cluster share it.
+/// The directory for ledger packs that do not fit in the cluster, shared by all its clients.
 fn packs(real: &tests_tools::Client) -> PathBuf {
     real.dir().join("packs")
 }
@@ -472,8 +464,7 @@ fn shared() -> Arc<tests_tools::Client> {
     Arc::new(tests_tools::Client::shared().unwrap_or_else(|| OWN.clone()))
 }
 
-/// A directory for this process. It stays for whoever looks for the reason of a failure, until
-/// the next run.
+/// Returns this process's directory, which is kept until the next run to help with debugging.
 fn work_dir() -> PathBuf {
     let all = std::env::temp_dir().join("drover-conformance");
     let running = |dir: &Path| dir.file_name().is_some_and(|pid| Path::new("/proc").join(pid).exists());
