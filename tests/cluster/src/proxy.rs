@@ -5,10 +5,11 @@
 use std::io::{BufRead, BufReader, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
+use parking_lot::Mutex;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -114,7 +115,7 @@ impl Proxy {
 
     /// Closes all open watches, as a server restart would.
     pub fn end_watches(&self) {
-        let watches = std::mem::take(&mut *self.watches.lock().unwrap_or_else(PoisonError::into_inner));
+        let watches = std::mem::take(&mut *self.watches.lock());
         for client in watches.iter().filter_map(Weak::upgrade) {
             // The client may have disconnected already.
             let _ = client.shutdown(Shutdown::Both);
@@ -142,7 +143,7 @@ impl Upstream {
             Verdict::Pass | Verdict::Lose => {}
         }
         if request.is_watch() {
-            let mut watches = self.watches.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut watches = self.watches.lock();
             watches.retain(|one| one.strong_count() > 0);
             watches.push(Arc::downgrade(client));
         }

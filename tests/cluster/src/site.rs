@@ -47,7 +47,7 @@ impl Site {
     pub fn join(&mut self, kubeconfig: PathBuf) -> Result<()> {
         let name = self.name.clone();
         self.fleet.join(&name, Where::Kube(kubeconfig))?;
-        self.fleet.wait("the spoke is there", |status| connected(status, &name)).map(drop)
+        self.fleet.wait("the spoke is connected", |status| connected(status, &name)).map(drop)
     }
 
     /// Kills the spoke with SIGKILL and waits until the hub reports it as disconnected.

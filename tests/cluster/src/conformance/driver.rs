@@ -17,14 +17,14 @@ use super::World;
 
 /// The bundle that cases use by default.
 pub const BUNDLE: &str = "main/web";
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// One spoke. Its ledger is kept in memory; the `storage` cases cover ledger storage in the cluster.
 pub struct Driver {
     agent: Agent,
     cluster: Arc<dyn Cluster>,
-    tell: UnboundedSender<Event>,
-    told: UnboundedReceiver<Event>,
+    sender: UnboundedSender<Event>,
+    receiver: UnboundedReceiver<Event>,
     start: Instant,
     /// Simulated time added to the clock, in milliseconds.
     skipped: u64,
@@ -36,7 +36,7 @@ pub struct Driver {
     /// The generation at which each bundle was last assigned.
     since: BTreeMap<String, u64>,
     answer: Option<Answer>,
-    asks: u64,
+    diff_requests: u64,
     entries: BTreeMap<String, Entry>,
     fence: Fence,
     writes: Vec<String>,
@@ -49,8 +49,8 @@ impl Driver {
         let mut driver = Self {
             agent: Agent::new("conformance"),
             cluster: world.another().await,
-            tell: sender,
-            told: receiver,
+            sender,
+            receiver,
             start: Instant::now(),
             skipped: 0,
             wake: None,
@@ -59,7 +59,7 @@ impl Driver {
             reports: BTreeMap::new(),
             since: BTreeMap::new(),
             answer: None,
-            asks: 0,
+            diff_requests: 0,
             writes: Vec::new(),
             entries: BTreeMap::new(),
             // A hub ID per case keeps spokes that share a cluster from recognising each other's owner labels.
@@ -172,15 +172,15 @@ impl Driver {
         description: &str,
         mut predicate: impl FnMut(&Report) -> Option<T>,
     ) -> T {
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
         loop {
             if let Some(found) = self.reports.get(bundle).and_then(&mut predicate) {
                 return found;
             }
             let wait =
-                self.wake.map_or(PATIENCE, |at| Duration::from_millis(at.saturating_sub(self.now().mono_millis)));
+                self.wake.map_or(TIMEOUT, |at| Duration::from_millis(at.saturating_sub(self.now().mono_millis)));
             tokio::select! {
-                event = self.told.recv() => self.step(event.unwrap()),
+                event = self.receiver.recv() => self.step(event.unwrap()),
                 () = tokio::time::sleep(wait) => self.step(Event::Tick),
                 () = tokio::time::sleep_until(deadline) => panic!("timed out waiting until {description}; last report: {:?}", self.reports.get(bundle)),
             }
@@ -194,7 +194,7 @@ impl Driver {
 
     pub async fn until_words_of(&mut self, bundle: &str, wanted: &str) -> String {
         self.until_of(bundle, wanted, |report| {
-            let problems: Vec<String> = report.problems.iter().map(say).collect();
+            let problems: Vec<String> = report.problems.iter().map(format_problem).collect();
             let summary = format!("{} {} {}", report.sync, report.health, problems.join(" | "));
             summary.contains(wanted).then_some(summary)
         })
@@ -203,16 +203,16 @@ impl Driver {
 
     /// Requests a live diff of [`BUNDLE`].
     pub async fn diff(&mut self) -> BundleDiff {
-        self.asks += 1;
+        self.diff_requests += 1;
         self.answer = None;
-        self.receive(ToSpoke::Ask { id: self.asks, bundle: BUNDLE.into() });
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        self.receive(ToSpoke::Ask { id: self.diff_requests, bundle: BUNDLE.into() });
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
         loop {
             if let Some(answer) = self.answer.take() {
-                assert_eq!(answer.id, self.asks);
+                assert_eq!(answer.id, self.diff_requests);
                 return answer.outcome.unwrap();
             }
-            let event = tokio::time::timeout_at(deadline, self.told.recv()).await;
+            let event = tokio::time::timeout_at(deadline, self.receiver.recv()).await;
             self.step(event.expect("timed out waiting for the diff").unwrap());
         }
     }
@@ -220,7 +220,7 @@ impl Driver {
     /// Processes events for a fixed time.
     pub async fn work(&mut self, millis: u64) {
         let until = tokio::time::Instant::now() + Duration::from_millis(millis);
-        while let Ok(event) = tokio::time::timeout_at(until, self.told.recv()).await {
+        while let Ok(event) = tokio::time::timeout_at(until, self.receiver.recv()).await {
             self.step(event.unwrap());
         }
         // Otherwise a request that failed once would never be retried.
@@ -245,7 +245,7 @@ impl Driver {
     }
 
     fn execute_effect(&mut self, effect: Effect) {
-        let (sender, cluster) = (self.tell.clone(), self.cluster.clone());
+        let (sender, cluster) = (self.sender.clone(), self.cluster.clone());
         match effect {
             Effect::Send(ToHub::Report(report)) => {
                 // A delayed report may still refer to the previous assignment.

@@ -30,7 +30,7 @@ async fn deploy(driver: &mut Driver, world: &World, version: &str, hooks: &[Json
 }
 
 async fn until_removed(driver: &mut Driver) {
-    driver.until("the bundle is gone", |report| report.variant.is_none().then_some(())).await;
+    driver.until("the bundle is removed", |report| report.variant.is_none().then_some(())).await;
 }
 
 pub async fn hooks_run_in_the_phase_of_an_install_or_upgrade(world: &World) {

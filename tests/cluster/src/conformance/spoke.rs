@@ -88,7 +88,7 @@ pub async fn a_namespace_with_foreign_objects_stays(world: &World) {
 
     world.remove(&inside("theirs")).await;
     driver.skip(limits::RETRY_MILLIS_MAX * 2);
-    driver.until("the bundle is gone", |report| report.variant.is_none().then_some(())).await;
+    driver.until("the bundle is removed", |report| report.variant.is_none().then_some(())).await;
     let own = Identity { namespace: String::new(), ..world.identity("", "Namespace", &inner) };
     eventually("the namespace is gone", || async { world.get(&own).await.is_none().then_some(()) }).await;
 }

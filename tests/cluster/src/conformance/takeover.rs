@@ -254,7 +254,7 @@ pub async fn orphaning_removes_owner_labels(world: &World) {
     driver.assign(Settings::default(), &[labelled, config(world, "b", json!({"two": "2"}))]);
     driver.until_words(FINE).await;
     driver.remove_with(Permit { orphan: true, ..Permit::default() });
-    driver.until("the bundle is gone", |report| report.variant.is_none().then_some(())).await;
+    driver.until("the bundle is removed", |report| report.variant.is_none().then_some(())).await;
     for (name, data) in [("a", json!({"one": "1"})), ("b", json!({"two": "2"}))] {
         let object = world.object(&world.config_map_id(name)).await;
         assert_eq!(object["data"], data);

@@ -237,7 +237,7 @@ pub async fn webhook_waits_for_its_service_endpoint(world: &World) {
     driver.until_words(FINE).await;
     assert!(world.get(&identity).await.is_some());
     driver.remove();
-    driver.until("the bundle is gone", |report| report.variant.is_none().then_some(())).await;
+    driver.until("the bundle is removed", |report| report.variant.is_none().then_some(())).await;
 }
 
 pub async fn hook_runs_once_and_is_deleted(world: &World) {

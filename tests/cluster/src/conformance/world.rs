@@ -16,18 +16,18 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 /// The field manager of most cases.
 pub const MANAGER: &str = "drover/main/x";
 /// Timeout for every wait. It is generous because the machine may be under load and timeouts are rare.
-const PATIENCE: Duration = tests_tools::fleet::WAIT;
+const TIMEOUT: Duration = tests_tools::fleet::WAIT;
 
 /// A cluster and a namespace for one case.
 pub struct World {
     pub cluster: Arc<dyn Cluster>,
     /// An existing namespace that only this case uses.
     pub namespace: String,
-    hands: Hands,
+    backend: Backend,
 }
 
 /// Direct access to the cluster, for changes made outside Drover.
-enum Hands {
+enum Backend {
     Memory(Memory),
     Kube(Arc<tests_tools::Client>),
 }
@@ -36,20 +36,20 @@ impl World {
     /// Creates a separate in-memory cluster for the case.
     pub async fn memory(case: &str) -> Self {
         let memory = Memory::volatile(case);
-        Self::new(case, Arc::new(memory.clone()), Hands::Memory(memory)).await
+        Self::new(case, Arc::new(memory.clone()), Backend::Memory(memory)).await
     }
 
     /// Opens a new connection to the real cluster that all cases share.
     pub async fn kube(case: &str) -> Self {
         let real = tokio::task::spawn_blocking(shared).await.unwrap();
         let cluster = connect(&real).await;
-        Self::new(case, cluster, Hands::Kube(real)).await
+        Self::new(case, cluster, Backend::Kube(real)).await
     }
 
-    async fn new(case: &str, cluster: Arc<dyn Cluster>, hands: Hands) -> Self {
+    async fn new(case: &str, cluster: Arc<dyn Cluster>, backend: Backend) -> Self {
         let namespace: String = case.replace('_', "-").chars().take(63).collect();
         let namespace = namespace.trim_end_matches('-').to_owned();
-        let world = Self { cluster, namespace, hands };
+        let world = Self { cluster, namespace, backend };
         let created = world.run(Op::EnsureNamespace(world.namespace.clone())).await;
         assert_eq!(created, Outcome::NamespaceReady);
         world
@@ -58,7 +58,7 @@ impl World {
     /// Keeps other cases, in any process, away from the shared cluster's ledger until the result is dropped.
     #[must_use]
     pub fn lock_ledger(&self) -> Option<std::fs::File> {
-        let Hands::Kube(real) = &self.hands else { return None };
+        let Backend::Kube(real) = &self.backend else { return None };
         let file = std::fs::File::create(real.dir().join("ledger.lock")).unwrap();
         file.lock().unwrap();
         Some(file)
@@ -66,9 +66,9 @@ impl World {
 
     /// Another client of the same cluster.
     pub async fn another(&self) -> Arc<dyn Cluster> {
-        match &self.hands {
-            Hands::Memory(memory) => Arc::new(memory.another()),
-            Hands::Kube(real) => connect(real).await,
+        match &self.backend {
+            Backend::Memory(memory) => Arc::new(memory.another()),
+            Backend::Kube(real) => connect(real).await,
         }
     }
 
@@ -148,17 +148,17 @@ impl World {
         let (sender, receiver) = unbounded_channel();
         let sink = Arc::new(move |seen| drop(sender.send(seen)));
         self.cluster.watch(kinds.iter().cloned().collect::<BTreeMap<_, _>>(), sink.clone());
-        Observer { told: receiver, namespace: self.namespace.clone(), sink }
+        Observer { receiver, namespace: self.namespace.clone(), sink }
     }
 
     /// Applies a JSON merge patch as an external client.
     pub async fn edit(&self, identity: &Identity, patch: Json) {
-        match &self.hands {
-            Hands::Memory(memory) => {
+        match &self.backend {
+            Backend::Memory(memory) => {
                 let change = |object: &mut Json| merge_patch(object, &patch);
                 memory.with_state(|state, now| state.edit(identity, "kubectl-patch", change, now)).unwrap();
             }
-            Hands::Kube(real) => {
+            Backend::Kube(real) => {
                 let patch = patch.to_string();
                 kubectl(real, &["patch", "--type=merge", "-p", &patch], identity).await;
             }
@@ -168,9 +168,9 @@ impl World {
     /// Writes an object's status as a controller would.
     pub async fn edit_status(&self, identity: &Identity, status: Json) {
         let patch = serde_json::json!({"status": status});
-        match &self.hands {
-            Hands::Memory(_) => self.edit(identity, patch).await,
-            Hands::Kube(real) => {
+        match &self.backend {
+            Backend::Memory(_) => self.edit(identity, patch).await,
+            Backend::Kube(real) => {
                 let patch = patch.to_string();
                 kubectl(real, &["patch", "--subresource=status", "--type=merge", "-p", &patch], identity).await;
             }
@@ -179,13 +179,13 @@ impl World {
 
     /// Returns a client without list permission. In memory this affects all clients until `allow_listing` is called.
     pub async fn blind(&self) -> Arc<dyn Cluster> {
-        match &self.hands {
-            Hands::Memory(memory) => {
+        match &self.backend {
+            Backend::Memory(memory) => {
                 let fault = Fault { verbs: vec![Verb::List], ..Fault::of(Reason::Forbidden) };
                 memory.with_state(|state, _| state.refuse(fault));
                 Arc::new(memory.clone())
             }
-            Hands::Kube(real) => {
+            Backend::Kube(real) => {
                 let text = self.kubectl(&["config", "view", "--raw", "--flatten", "-o", "json"]).await;
                 let mut config: Json = serde_json::from_str(&text).unwrap();
                 config["users"][0]["user"]["as"] = "blind".into();
@@ -199,18 +199,18 @@ impl World {
 
     /// Undoes `without_list_permission`.
     pub fn see_again(&self) {
-        if let Hands::Memory(memory) = &self.hands {
+        if let Backend::Memory(memory) = &self.backend {
             memory.with_state(|state, _| state.allow());
         }
     }
 
     /// Creates an object as an external client.
     pub async fn create(&self, manifest: &Json) {
-        match &self.hands {
-            Hands::Memory(memory) => {
+        match &self.backend {
+            Backend::Memory(memory) => {
                 memory.with_state(|state, now| state.create(manifest, "kubectl-create", now)).unwrap();
             }
-            Hands::Kube(real) => {
+            Backend::Kube(real) => {
                 let (real, text) = (real.clone(), manifest.to_string());
                 let run = move || real.kubectl_text(["create", "-f", "-"], &text);
                 tokio::task::spawn_blocking(run).await.unwrap().unwrap();
@@ -219,8 +219,8 @@ impl World {
     }
 
     pub async fn events(&self, namespace: &str) -> Vec<Json> {
-        match &self.hands {
-            Hands::Memory(memory) => memory.with_state(|state, _| {
+        match &self.backend {
+            Backend::Memory(memory) => memory.with_state(|state, _| {
                 let all = state.all().into_iter().filter_map(|change| match change {
                     Change::Put(identity, body, _) if identity.namespace == namespace => Some((identity, body)),
                     _ => None,
@@ -228,7 +228,7 @@ impl World {
                 let events = all.filter(|(identity, _)| identity.kind.is("", "Event"));
                 events.map(|(_, body)| serde_json::from_slice(&body).unwrap()).collect()
             }),
-            Hands::Kube(_) => {
+            Backend::Kube(_) => {
                 let text = self.kubectl(&["get", "events", "-n", namespace, "-o", "json"]).await;
                 let list: Json = serde_json::from_str(&text).unwrap();
                 list["items"].as_array().unwrap().clone()
@@ -238,9 +238,9 @@ impl World {
 
     /// The output of `kubectl describe`, or `None` for the in-memory cluster.
     pub async fn described(&self, identity: &Identity) -> Option<String> {
-        match &self.hands {
-            Hands::Memory(_) => None,
-            Hands::Kube(_) => {
+        match &self.backend {
+            Backend::Memory(_) => None,
+            Backend::Kube(_) => {
                 let kind = format!("{}.{}", identity.kind.kind, identity.kind.group);
                 let kind = kind.trim_end_matches('.');
                 let namespace = if identity.namespace.is_empty() { "default" } else { &identity.namespace };
@@ -251,14 +251,14 @@ impl World {
 
     /// Creates an object with client-side `kubectl apply`.
     pub async fn apply_by_hand(&self, manifest: &Json) {
-        match &self.hands {
-            Hands::Memory(memory) => {
+        match &self.backend {
+            Backend::Memory(memory) => {
                 let mut manifest = manifest.clone();
                 let last = "kubectl.kubernetes.io/last-applied-configuration";
                 manifest["metadata"]["annotations"][last] = "{}".into();
                 memory.with_state(|state, now| state.create(&manifest, "kubectl-client-side-apply", now)).unwrap();
             }
-            Hands::Kube(real) => {
+            Backend::Kube(real) => {
                 let (real, text) = (real.clone(), manifest.to_string());
                 let run = move || real.kubectl_text(["apply", "-f", "-"], &text);
                 tokio::task::spawn_blocking(run).await.unwrap().unwrap();
@@ -269,11 +269,11 @@ impl World {
     /// Scales an object as an autoscaler would.
     pub async fn scale(&self, identity: &Identity, replicas: u32) {
         let manager = "kube-controller-manager";
-        match &self.hands {
-            Hands::Memory(memory) => {
+        match &self.backend {
+            Backend::Memory(memory) => {
                 memory.with_state(|state, now| state.scale(identity, manager, replicas, now)).unwrap();
             }
-            Hands::Kube(real) => {
+            Backend::Kube(real) => {
                 let patch = serde_json::json!({"spec": {"replicas": replicas}}).to_string();
                 let manager = format!("--field-manager={manager}");
                 let args = ["patch", "--subresource=scale", "--type=merge", &manager, "-p", &patch];
@@ -284,11 +284,11 @@ impl World {
 
     /// Deletes an object as an external client, without waiting for finalizers.
     pub async fn remove(&self, identity: &Identity) {
-        match &self.hands {
-            Hands::Memory(memory) => {
+        match &self.backend {
+            Backend::Memory(memory) => {
                 assert!(memory.with_state(|state, now| state.remove(identity, now)));
             }
-            Hands::Kube(real) => kubectl(real, &["delete", "--wait=false"], identity).await,
+            Backend::Kube(real) => kubectl(real, &["delete", "--wait=false"], identity).await,
         }
     }
 }
@@ -302,7 +302,7 @@ impl World {
 
     /// Runs kubectl and returns its output. Requires the real cluster.
     pub async fn kubectl(&self, args: &[&str]) -> String {
-        let Hands::Kube(real) = &self.hands else { panic!("no kubectl for a cluster in memory") };
+        let Backend::Kube(real) = &self.backend else { panic!("no kubectl for a cluster in memory") };
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
         let real = real.clone();
         tokio::task::spawn_blocking(move || real.kubectl_text(args, "")).await.unwrap().unwrap()
@@ -311,7 +311,7 @@ impl World {
 
 /// Receives the observations of a watch.
 pub struct Observer {
-    told: UnboundedReceiver<Observation>,
+    receiver: UnboundedReceiver<Observation>,
     namespace: String,
     sink: Arc<dyn Fn(Observation) + Send + Sync>,
 }
@@ -323,9 +323,9 @@ impl Observer {
 
     /// Returns the next observation, skipping objects outside the case's namespace.
     pub async fn next(&mut self) -> Observation {
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
         loop {
-            let seen = tokio::time::timeout_at(deadline, self.told.recv()).await;
+            let seen = tokio::time::timeout_at(deadline, self.receiver.recv()).await;
             let seen = seen.expect("timed out waiting for a watch event").expect("the watch ended");
             let elsewhere = match &seen {
                 Observation::Seen(live) => live.identity.namespace != self.namespace,
@@ -380,12 +380,12 @@ impl Observer {
 
 /// Polls until `poll` returns a value, and panics on timeout.
 pub async fn eventually<T, F: Future<Output = Option<T>>>(description: &str, mut poll: impl FnMut() -> F) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = poll().await {
             return found;
         }
-        assert!(Instant::now() < deadline, "timed out after {PATIENCE:?} waiting until {description}");
+        assert!(Instant::now() < deadline, "timed out after {TIMEOUT:?} waiting until {description}");
         tokio::time::sleep(Duration::from_millis(30)).await;
     }
 }

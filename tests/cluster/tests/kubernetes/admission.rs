@@ -1,4 +1,4 @@
-//! A real admission webhook that says no: to dry-runs, or to an object.
+//! Tests against a real admission webhook that denies dry runs or specific objects.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value as Json, json};
@@ -6,9 +6,9 @@ use tests_cluster::callee;
 use tests_cluster::site::{Site, admin_config, config_map};
 use tests_tools::{Options, fleet};
 
-/// It refuses the value `bad`, and of all others the dry-runs.
-fn review(asked: &Json) -> (u16, Json) {
-    let request = &asked["request"];
+/// Denies objects with the value `bad`, and all dry runs.
+fn review(review: &Json) -> (u16, Json) {
+    let request = &review["request"];
     let refusal = if request["object"]["data"]["key"] == "bad" {
         Some(format!("{} has a bad value", request["name"]))
     } else {
@@ -32,14 +32,14 @@ fn install_webhook(site: &Site) -> Result<()> {
         }],
     });
     site.cluster.kubectl_text(["create", "-f", "-"], &configuration.to_string())?;
-    fleet::wait_for("the webhook to be asked", || {
+    fleet::wait_for("the webhook to be called", || {
         let tried = site.kubectl(&["create", "configmap", "probe", "-n", "shop", "--dry-run=server"]);
         Ok(tried.is_err_and(|error| format!("{error:#}").contains("cannot be served here")))
     })
 }
 
 #[test]
-fn a_webhook_that_denies_dry_runs_stops_nothing_and_one_that_denies_an_object_stops_all() -> Result<()> {
+fn denied_dry_run_is_ignored_but_denied_object_blocks_the_bundle() -> Result<()> {
     let site = Site::joined(Options::bare("admission"))?;
     site.kubectl(&["create", "namespace", "shop"])?;
     install_webhook(&site)?;
@@ -48,11 +48,14 @@ fn a_webhook_that_denies_dry_runs_stops_nothing_and_one_that_denies_an_object_st
     site.write("shop/all.yaml", &(config_map("beside", "1") + &config_map("dry-run", "1")))?;
     site.settle("dry-runs are denied")?;
 
-    // The refusal names the object, and says nothing of dry-runs by that.
+    // The denial quotes the object's name, `dry-run`, which must not be mistaken for a denial of dry runs.
     site.write("shop/all.yaml", &(config_map("beside", "2") + &config_map("dry-run", "bad")))?;
     site.fleet.repo.commit("an object is denied")?;
     site.wait_explained("main/shop", &["refused beforehand", "picky.example.com", "has a bad value"])?;
     site.wait_sync("main/shop", "Failed")?;
-    ensure!(site.object("configmap", "beside", "shop")?["data"]["key"] == "1", "something was changed");
+    ensure!(
+        site.object("configmap", "beside", "shop")?["data"]["key"] == "1",
+        "an object was changed despite the failed preflight"
+    );
     Ok(())
 }

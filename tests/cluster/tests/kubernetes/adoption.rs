@@ -1,5 +1,5 @@
-//! What people made with kubectl, Kustomize, Helm, Argo CD and Flux becomes a bundle's without being made
-//! anew; what Git drops afterwards disappears, though its former tool had set it.
+//! Tests adoption of objects created by kubectl, Kustomize, Helm, Argo CD and Flux. Adopted objects are not recreated,
+//! and fields later removed from Git are pruned even though the previous tool set them.
 
 use std::process::Command;
 
@@ -31,14 +31,14 @@ spec: {{selector: {{app: {name}}}, ports: [{{name: new, port: 80}}{port}]}}
     )
 }
 
-/// uids of the two objects.
+/// The UIDs of the Deployment and the Service.
 fn uids(site: &Site, name: &str) -> Result<[String; 2]> {
     let uid = |kind| Ok::<_, anyhow::Error>(site.object(kind, name, name)?["metadata"]["uid"].to_string());
     Ok([uid("deployment")?, uid("service")?])
 }
 
-/// What Git has is ours alone. Defaults count as set by whoever made the object, and may stay so.
-fn ensure_nothing_of_git(object: &Json, manager: &str) -> Result<()> {
+/// Checks that `manager` owns no field that is in Git. It may keep defaulted fields, which belong to the creator.
+fn ensure_git_fields_released(object: &Json, manager: &str) -> Result<()> {
     let entries = object["metadata"]["managedFields"].as_array().cloned().unwrap_or_default();
     for entry in entries.iter().filter(|entry| entry["manager"] == manager) {
         let fields = entry["fieldsV1"].to_string();
@@ -49,8 +49,8 @@ fn ensure_nothing_of_git(object: &Json, manager: &str) -> Result<()> {
     Ok(())
 }
 
-/// The bundle takes over what is there; then Git drops a field of each.
-fn is_taken_over(site: &Site, name: &str, labels: &str, managers: &[&str]) -> Result<()> {
+/// Adopts the existing objects, then removes a field of each from Git and checks that it is pruned.
+fn check_adoption(site: &Site, name: &str, labels: &str, managers: &[&str]) -> Result<()> {
     let before = uids(site, name)?;
     site.bundle(name, &format!("  namespace: {name}\n"))?;
     site.write(&format!("{name}/all.yaml"), &manifests(name, labels, true))?;
@@ -58,7 +58,7 @@ fn is_taken_over(site: &Site, name: &str, labels: &str, managers: &[&str]) -> Re
     for kind in ["deployment", "service"] {
         let object = site.object(kind, name, name)?;
         for manager in managers {
-            ensure_nothing_of_git(&object, manager)?;
+            ensure_git_fields_released(&object, manager)?;
         }
     }
     site.write(&format!("{name}/all.yaml"), &manifests(name, labels, false))?;
@@ -68,24 +68,24 @@ fn is_taken_over(site: &Site, name: &str, labels: &str, managers: &[&str]) -> Re
     ensure!(env.as_array().is_some_and(|all| all.len() == 1), "{env}");
     let ports = site.object("service", name, name)?["spec"]["ports"].clone();
     ensure!(ports.as_array().is_some_and(|all| all.len() == 1), "{ports}");
-    ensure!(uids(site, name)? == before, "it was made anew");
+    ensure!(uids(site, name)? == before, "the object was recreated");
     Ok(())
 }
 
-/// One cluster serves all tools: each has a namespace of its own.
+/// The tools share one cluster and use separate namespaces.
 #[test]
-fn what_tools_made_is_taken_over_and_a_removed_field_goes() -> Result<()> {
+fn adopts_objects_of_other_tools_and_prunes_removed_fields() -> Result<()> {
     let site = Site::joined(Options::full("adoption"))?;
     client_side_apply(&site)?;
     kustomize(&site)?;
-    a_helm_release(&site)?;
-    what_argo_cd_and_flux_keep(&site)
+    helm_release(&site)?;
+    argo_cd_and_flux(&site)
 }
 
 fn client_side_apply(site: &Site) -> Result<()> {
     site.kubectl(&["create", "namespace", "by-hand"])?;
     site.cluster.kubectl_text(["apply", "-n", "by-hand", "-f", "-"], &manifests("by-hand", "", true))?;
-    is_taken_over(site, "by-hand", "", &["kubectl-client-side-apply"])?;
+    check_adoption(site, "by-hand", "", &["kubectl-client-side-apply"])?;
     let annotations = site.object("service", "by-hand", "by-hand")?["metadata"]["annotations"].clone();
     ensure!(annotations.get("kubectl.kubernetes.io/last-applied-configuration").is_none(), "{annotations}");
     Ok(())
@@ -99,7 +99,7 @@ fn kustomize(site: &Site) -> Result<()> {
     std::fs::write(folder.join("kustomization.yaml"), kustomization)?;
     site.kubectl(&["create", "namespace", "kustomized"])?;
     site.kubectl(&["apply", "-k", folder.to_str().unwrap()])?;
-    is_taken_over(site, "kustomized", "team: shop", &["kubectl-client-side-apply"])
+    check_adoption(site, "kustomized", "team: shop", &["kubectl-client-side-apply"])
 }
 
 fn helm(site: &Site, args: &[&str]) -> Result<String> {
@@ -108,8 +108,8 @@ fn helm(site: &Site, args: &[&str]) -> Result<String> {
     fleet::run(helm)
 }
 
-/// While the release is there it owns its objects; once its record is gone they are free.
-fn a_helm_release(site: &Site) -> Result<()> {
+/// A Helm release owns its objects until its release Secret is deleted.
+fn helm_release(site: &Site) -> Result<()> {
     let chart = site.fleet.dir().join("chart");
     std::fs::create_dir_all(chart.join("templates"))?;
     std::fs::write(chart.join("Chart.yaml"), "apiVersion: v2\nname: released\nversion: 1.0.0\n")?;
@@ -120,32 +120,31 @@ fn a_helm_release(site: &Site) -> Result<()> {
 
     site.bundle("released", "  namespace: released\n")?;
     site.write("released/all.yaml", &manifests("released", labels, true))?;
-    site.fleet.repo.commit("what a release has")?;
+    site.fleet.repo.commit("add the objects of a Helm release")?;
     site.wait_explained("main/released", &["exists, not ours", "Helm release released/shop"])?;
     ensure!(site.object("service", "released", "released")?["metadata"]["labels"].get("drover.dev/owner").is_none());
 
-    // As docs of Helm have it for leaving Helm: the record goes, the objects stay.
+    // Deleting the release Secret leaves the objects in place.
     site.kubectl(&["delete", "secret", "-n", "released", "-l", "owner=helm,name=shop"])?;
-    // Other content, so that nobody waits for the next try.
+    // Change the bundle so that the test does not wait for the retry backoff.
     site.write("released/more.yaml", &config_map("more", "1"))?;
-    is_taken_over(site, "released", labels, &["helm"])?;
-    ensure!(uids(site, "released")? == before, "it was made anew");
+    check_adoption(site, "released", labels, &["helm"])?;
+    ensure!(uids(site, "released")? == before, "the object was recreated");
     let releases: Json = serde_json::from_str(&helm(site, &["list", "-n", "released", "-o", "json"])?)?;
     ensure!(releases.as_array().is_some_and(Vec::is_empty), "{releases}");
     Ok(())
 }
 
-/// A tool that runs in the cluster, as far as a spoke looks: what says that it still keeps something.
+/// Describes how the spoke recognises an in-cluster deployment tool.
 struct Tool {
     group: &'static str,
     version: &'static str,
     kind: &'static str,
     plural: &'static str,
-    /// Its field manager.
     manager: &'static str,
-    /// How it marks what it keeps, for `shop` in the namespace `tools`, as part of metadata.
+    /// The tracking metadata that the tool adds for `tools/shop`.
     mark: &'static str,
-    /// What the spoke calls it.
+    /// The tool's name in the spoke's message.
     named: &'static str,
 }
 
@@ -176,7 +175,7 @@ const TOOLS: [(&str, Tool); 2] = [
     ),
 ];
 
-/// Makes what the tool would have made: its CRD, what it was told, and the objects with its mark.
+/// Creates the tool's CRD, its Application or Kustomization, and objects with its tracking metadata.
 fn install(site: &Site, name: &str, tool: &Tool) -> Result<()> {
     let Tool { group, version, kind, plural, manager, mark, .. } = tool;
     let definition = format!(
@@ -194,8 +193,8 @@ spec:
     );
     site.cluster.kubectl_text(["create", "-f", "-"], &definition)?;
     site.kubectl(&["wait", "--for=condition=Established", &format!("crd/{plural}.{group}")])?;
-    let told = format!("apiVersion: {group}/{version}\nkind: {kind}\nmetadata: {{name: shop, namespace: tools}}\n");
-    site.cluster.kubectl_text(["create", "-f", "-"], &told)?;
+    let resource = format!("apiVersion: {group}/{version}\nkind: {kind}\nmetadata: {{name: shop, namespace: tools}}\n");
+    site.cluster.kubectl_text(["create", "-f", "-"], &resource)?;
     site.kubectl(&["create", "namespace", name])?;
     let apply = ["apply", "--server-side", "-n", name, "--field-manager", manager, "-f", "-"];
     site.cluster.kubectl_text(apply, &manifests(name, "", true))?;
@@ -206,15 +205,15 @@ spec:
     Ok(())
 }
 
-/// As with a release of Helm: while the Application or Kustomization is there, so are its rights.
-fn what_argo_cd_and_flux_keep(site: &Site) -> Result<()> {
+/// The tool owns its objects until its Application or Kustomization is deleted.
+fn argo_cd_and_flux(site: &Site) -> Result<()> {
     site.kubectl(&["create", "namespace", "tools"])?;
     for (name, tool) in &TOOLS {
         install(site, name, tool)?;
         site.bundle(name, &format!("  namespace: {name}\n"))?;
         site.write(&format!("{name}/all.yaml"), &manifests(name, "", true))?;
     }
-    site.fleet.repo.commit("what tools keep")?;
+    site.fleet.repo.commit("add the objects of Argo CD and Flux")?;
     for (name, tool) in &TOOLS {
         site.wait_explained(&format!("main/{name}"), &["exists, not ours", tool.named])?;
         for object in ["deployment", "service"] {
@@ -222,8 +221,8 @@ fn what_argo_cd_and_flux_keep(site: &Site) -> Result<()> {
             ensure!(labels.get("drover.dev/owner").is_none(), "{labels}");
         }
         site.kubectl(&["delete", &format!("{}.{}", tool.plural, tool.group), "shop", "-n", "tools"])?;
-        // Other content, so that nobody waits for the next try.
+        // Change the bundle so that the test does not wait for the retry backoff.
         site.write(&format!("{name}/more.yaml"), &config_map("more", "1"))?;
     }
-    TOOLS.iter().try_for_each(|(name, tool)| is_taken_over(site, name, "", &[tool.manager]))
+    TOOLS.iter().try_for_each(|(name, tool)| check_adoption(site, name, "", &[tool.manager]))
 }

@@ -1,5 +1,5 @@
-//! What a spoke does when nobody looks: what leaves Git goes last, a namespace that somebody deletes comes back with all it
-//! held, and without a hub people at the cluster see everything and can stop it.
+//! Tests unattended spoke behaviour: pruning after a healthy rollout, restoring a deleted namespace, and local status
+//! and suspension without a hub.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;
@@ -23,57 +23,61 @@ spec:
 
 const NAMESPACE: &str = "apiVersion: v1\nkind: Namespace\nmetadata: {name: web}\n---\n";
 
-/// The bundle brings its namespace itself.
+/// Writes the bundle, which includes its own Namespace.
 fn write(site: &Site, rest: &str) -> Result<()> {
     site.write("web/all.yaml", &(NAMESPACE.to_owned() + &config_map("config", "ours") + rest))
 }
 
 #[test]
-fn a_cluster_is_looked_after_while_nobody_looks() -> Result<()> {
+fn spoke_manages_its_cluster_unattended() -> Result<()> {
     let mut site = Site::joined(Options::full("alone"))?;
     site.bundle("web", "  namespace: web\n")?;
     write(&site, &deployment("old", "{}"))?;
     site.settle("a bundle")?;
-    what_leaves_git_goes_once_the_new_is_well(&site)?;
-    a_deleted_namespace_comes_back(&site)?;
-    people_at_the_cluster_need_no_hub(&mut site)
+    prunes_after_new_objects_are_healthy(&site)?;
+    restores_deleted_namespace(&site)?;
+    local_commands_work_without_hub(&mut site)
 }
 
-fn what_leaves_git_goes_once_the_new_is_well(site: &Site) -> Result<()> {
+fn prunes_after_new_objects_are_healthy(site: &Site) -> Result<()> {
     write(site, &deployment("new", "{nobody: has-it}"))?;
-    site.fleet.repo.commit("the new one finds no node")?;
+    site.fleet.repo.commit("add an unschedulable Deployment")?;
     site.wait_explained("web", &["Deployment.apps web/new"])?;
     site.object("deployment", "new", "web")?;
-    site.object("deployment", "old", "web").context("it went before the new one was well")?;
+    site.object("deployment", "old", "web").context("the old Deployment was pruned before the new one was healthy")?;
     write(site, &deployment("new", "{}"))?;
-    site.settle("it finds one")?;
-    site.wait_object("the old one to go", ("deployment", "old", "web"), |found| found.is_none())
+    site.settle("make the Deployment schedulable")?;
+    site.wait_object("the old Deployment to be pruned", ("deployment", "old", "web"), |found| found.is_none())
 }
 
-fn a_deleted_namespace_comes_back(site: &Site) -> Result<()> {
+fn restores_deleted_namespace(site: &Site) -> Result<()> {
     let uid = site.object("namespace", "web", "")?["metadata"]["uid"].clone();
     site.kubectl(&["delete", "namespace", "web", "--wait=false"])?;
     site.wait_object("the namespace to come back", ("namespace", "web", ""), |found| {
-        found.is_some_and(|one| one["metadata"]["uid"] != uid)
+        found.is_some_and(|item| item["metadata"]["uid"] != uid)
     })?;
     for (kind, name) in [("configmap", "config"), ("deployment", "new")] {
-        site.wait_object("what it held to come back", (kind, name, "web"), |found| found.is_some())?;
+        site.wait_object("the namespace's objects to be recreated", (kind, name, "web"), |found| found.is_some())?;
     }
     site.wait_sync("main/web", "Applied").map(drop)
 }
 
-fn people_at_the_cluster_need_no_hub(site: &mut Site) -> Result<()> {
+fn local_commands_work_without_hub(site: &mut Site) -> Result<()> {
     site.fleet.kill_hub();
     site.wait_spoke_says("1 bundle: 1 Applied and Healthy")?;
     let explained = site.spoke(&["explain", "web"])?;
     let explained = String::from_utf8_lossy(&explained.stdout).into_owned();
     ensure!(explained.contains("main/web") && explained.contains("Applied"), "{explained}");
-    site.wait_object("drover-status to say the same", ("configmap", "drover-status", "drover-system"), |found| {
-        let text = found.map(|one| one["data"].to_string()).unwrap_or_default();
-        text.contains("main/web") && text.contains("Applied")
-    })?;
+    site.wait_object(
+        "drover-status to show the same status",
+        ("configmap", "drover-status", "drover-system"),
+        |found| {
+            let text = found.map(|item| item["data"].to_string()).unwrap_or_default();
+            text.contains("main/web") && text.contains("Applied")
+        },
+    )?;
 
-    // The whole cluster, by somebody who needs to change something there.
+    // Suspend the whole cluster, as an operator would before a manual change.
     let stopped = site.spoke(&["suspend", "--for", "10m", "--reason", "a test"])?;
     ensure!(stopped.status.success(), "{}", String::from_utf8_lossy(&stopped.stderr));
     let edit = r#"{"data":{"key":"theirs"}}"#;
@@ -83,9 +87,12 @@ fn people_at_the_cluster_need_no_hub(site: &mut Site) -> Result<()> {
         let status: Json = serde_json::from_slice(&output.stdout).context("no JSON")?;
         Ok(status["bundles"][0]["drifted"] == true)
     })?;
-    ensure!(site.object("configmap", "config", "web")?["data"]["key"] == "theirs", "it was put right all the same");
+    ensure!(
+        site.object("configmap", "config", "web")?["data"]["key"] == "theirs",
+        "drift was corrected while suspended"
+    );
     site.spoke(&["resume"])?;
-    site.wait_object("it to be put right", ("configmap", "config", "web"), |found| {
-        found.is_some_and(|one| one["data"]["key"] == "ours")
+    site.wait_object("drift to be corrected", ("configmap", "config", "web"), |found| {
+        found.is_some_and(|item| item["data"]["key"] == "ours")
     })
 }

@@ -1,5 +1,4 @@
-//! Charts from registries that want to know who asks: Gitea's, as an OCI registry and as a repository over HTTPS,
-//! both with a CA of its own.
+//! Tests private charts, served by Gitea with its own CA as an OCI registry and as an HTTPS chart repository.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -14,7 +13,7 @@ use tests_tools::{Program, process, tools};
 
 const CLUSTER: &str = "apiVersion: drover.dev/v1alpha1\nkind: Cluster\nmetadata: {name: a}\n---\n";
 
-/// A Gitea whose user has two charts and keeps them to itself: `web` in the registry, `api` in the repository.
+/// A Gitea instance with two private charts: `web` in the OCI registry and `api` in the chart repository.
 struct Registry {
     gitea: Gitea,
     dir: tempfile::TempDir,
@@ -29,13 +28,13 @@ impl Registry {
         let (ca, login) = (registry.folder("charts").join("ca.pem"), registry.dir.path().join("login.json"));
         let web = registry.package("web")?;
         let host = registry.gitea.host();
-        let mut signs_in = helm()?;
+        let mut login_command = helm()?;
         let secret = ["--username", USER, "--password", registry.gitea.token()];
-        signs_in.args(["registry", "login", &host]).args(secret).arg("--ca-file").arg(&ca);
-        good(&signs_in.arg("--registry-config").arg(&login).output()?)?;
+        login_command.args(["registry", "login", &host]).args(secret).arg("--ca-file").arg(&ca);
+        ensure_success(&login_command.arg("--registry-config").arg(&login).output()?)?;
         let mut push = helm()?;
         push.arg("push").arg(web).arg(registry.oci()).arg("--ca-file").arg(&ca);
-        good(&push.arg("--registry-config").arg(&login).output()?)?;
+        ensure_success(&push.arg("--registry-config").arg(&login).output()?)?;
         let archive = fs::read(registry.package("api")?)?;
         registry.gitea.upload(&format!("api/packages/{USER}/helm/api/charts"), archive)?;
         Ok(registry)
@@ -47,7 +46,7 @@ impl Registry {
         fs::write(chart.join("Chart.yaml"), format!("apiVersion: v2\nname: {name}\nversion: 1.2.3\n"))?;
         let object = format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata: {{a: b}}\n");
         fs::write(chart.join("templates/config.yaml"), object)?;
-        good(&helm()?.arg("package").arg(&chart).arg("-d").arg(self.dir.path()).output()?)?;
+        ensure_success(&helm()?.arg("package").arg(&chart).arg("-d").arg(self.dir.path()).output()?)?;
         Ok(self.dir.path().join(format!("{name}-1.2.3.tgz")))
     }
 
@@ -59,7 +58,6 @@ impl Registry {
         format!("https://{}/api/packages/{USER}/helm", self.gitea.host())
     }
 
-    /// The directory of credentials.
     fn credentials_dir(&self) -> PathBuf {
         self.dir.path().join("credentials")
     }
@@ -79,19 +77,19 @@ impl Registry {
         Ok(())
     }
 
-    /// A bundle of each chart, with these credentials.
+    /// Declares one bundle per chart with these credentials.
     fn bundles(&self, credentials: &str) -> String {
-        let of = |name: &str, place: String| {
+        let of = |name: &str, location: String| {
             format!(
                 "apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {{name: {name}}}\nspec:\n  namespace: shop\n  \
-                 targets: [{{selector: {{}}}}]\n  render:\n    helm:\n      {place}\n      chart: {name}\n      \
+                 targets: [{{selector: {{}}}}]\n  render:\n    helm:\n      {location}\n      chart: {name}\n      \
                  version: 1.2.3\n      {credentials}\n---\n"
             )
         };
         of("web", format!("oci: {}", self.oci())) + &of("api", format!("repo: {}", self.repo()))
     }
 
-    /// `drover lock` of a folder, with a cache of its own so that nothing is kept from before.
+    /// Runs `drover lock` with a separate cache, so that charts from other runs are not reused.
     fn lock(&self, source: &Path, with_credentials: bool) -> Result<Output> {
         let mut lock = Command::new(program("drover")?);
         lock.arg("lock").arg(source).arg("--helm").arg(tools::program(Program::Helm)?);
@@ -102,13 +100,16 @@ impl Registry {
         process::output(lock)
     }
 
-    /// What `drover lock` says where it must not go well.
-    fn refused(&self, source: &Path, with_credentials: bool) -> Result<String> {
+    /// Runs `drover lock`, expects it to fail, and returns its error output.
+    fn lock_error(&self, source: &Path, with_credentials: bool) -> Result<String> {
         let output = self.lock(source, with_credentials)?;
-        ensure!(!output.status.success(), "it was pinned");
-        ensure!(!source.join("drover.lock").exists(), "something was written");
+        ensure!(!output.status.success(), "drover lock should have failed");
+        ensure!(!source.join("drover.lock").exists(), "drover.lock was written despite the failure");
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        ensure!(!said.contains(self.gitea.token()) && !said.contains("of-no-use"), "it shows the token");
+        ensure!(
+            !said.contains(self.gitea.token()) && !said.contains("of-no-use"),
+            "the error output contains the token"
+        );
         Ok(said)
     }
 }
@@ -117,7 +118,7 @@ fn helm() -> Result<Command> {
     Ok(Command::new(tools::program(Program::Helm)?))
 }
 
-fn good(output: &Output) -> Result<()> {
+fn ensure_success(output: &Output) -> Result<()> {
     let said = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{said}");
     Ok(())
@@ -131,9 +132,9 @@ fn private_charts_are_pinned_and_followed() -> Result<()> {
     let declare =
         |credentials: &str| fleet.repo.write("drover.yaml", &(CLUSTER.to_owned() + &registry.bundles(credentials)));
 
-    // Without a name, with one that is nowhere, and with a token that will not do.
+    // Missing, unknown and invalid credentials all fail.
     declare("lookup: refuse")?;
-    let said = registry.refused(fleet.repo.dir(), true)?;
+    let said = registry.lock_error(fleet.repo.dir(), true)?;
     ensure!(
         said.contains("cannot be fetched")
             && said.contains("ca.pem")
@@ -141,33 +142,33 @@ fn private_charts_are_pinned_and_followed() -> Result<()> {
         "{said}"
     );
     declare("credentials: charts")?;
-    let said = registry.refused(fleet.repo.dir(), false)?;
+    let said = registry.lock_error(fleet.repo.dir(), false)?;
     ensure!(said.contains("needs credentials charts") && said.contains("--credentials-dir"), "{said}");
     declare("credentials: absent")?;
-    let said = registry.refused(fleet.repo.dir(), true)?;
+    let said = registry.lock_error(fleet.repo.dir(), true)?;
     ensure!(said.contains("/absent") && said.contains("no such folder"), "{said}");
     registry.credentials("wrong", "of-no-use")?;
     declare("credentials: wrong")?;
-    let said = registry.refused(fleet.repo.dir(), true)?;
+    let said = registry.lock_error(fleet.repo.dir(), true)?;
     ensure!(said.contains("refuses credentials wrong (") && said.contains("user and token"), "{said}");
 
     declare("credentials: charts")?;
-    good(&registry.lock(fleet.repo.dir(), true)?)?;
+    ensure_success(&registry.lock(fleet.repo.dir(), true)?)?;
     let lock = fs::read_to_string(fleet.repo.dir().join("drover.lock"))?;
     ensure!(lock.matches("sha256:").count() == 2 && !lock.contains("charts\"}"), "{lock}");
 
-    // A hub whose token is wrong says so, and goes on by itself once it is right.
+    // The hub reports an invalid token and recovers once the token is fixed.
     let commit = fleet.repo.commit("private charts")?;
     registry.credentials("charts", "of-no-use")?;
     let folder = registry.credentials_dir();
-    fleet.hub_args(&["--credentials-dir", folder.to_str().context("a path that is no text")?]);
+    fleet.hub_args(&["--credentials-dir", folder.to_str().context("the path is not UTF-8")?]);
     fleet.start_hub()?;
     fleet.join("a", Where::Memory)?;
-    let status = fleet.wait("the refusal is told", |status| {
+    let status = fleet.wait("the credentials error is reported", |status| {
         let defects = status["sources"][0]["defects"].as_array().cloned().unwrap_or_default();
         let of = |name: &str| {
             let begins = format!("chart {name} 1.2.3 of ");
-            defects.iter().any(|one| one["message"].as_str().is_some_and(|message| message.starts_with(&begins)))
+            defects.iter().any(|item| item["message"].as_str().is_some_and(|message| message.starts_with(&begins)))
         };
         of("web") && of("api")
     })?;
@@ -184,32 +185,32 @@ fn private_charts_are_pinned_and_followed() -> Result<()> {
 }
 
 #[test]
-fn a_further_source_uses_the_credentials_that_the_root_gives_it() -> Result<()> {
+fn additional_source_uses_only_permitted_credentials() -> Result<()> {
     let registry = Registry::start()?;
     let mut fleet = Fleet::new()?;
     fleet.use_renderers()?;
     let team = Repo::new(fleet.dir().join("team"))?;
     team.write("drover.yaml", &registry.bundles("credentials: charts"))?;
-    good(&registry.lock(team.dir(), true)?)?;
+    ensure_success(&registry.lock(team.dir(), true)?)?;
     let commit = team.commit("private charts")?;
-    let source = |may: &str| {
+    let source = |permissions: &str| {
         let url = team.dir().display();
         format!(
             "{CLUSTER}apiVersion: drover.dev/v1alpha1\nkind: Source\nmetadata: {{name: team}}\nspec:\n  url: {url}\n  \
-             may: {{{may}}}\n"
+             may: {{{permissions}}}\n"
         )
     };
     fleet.repo.write("drover.yaml", &source("credentials: [others]"))?;
     fleet.repo.commit("the team may use others")?;
     let folder = registry.credentials_dir();
-    fleet.hub_args(&["--credentials-dir", folder.to_str().context("a path that is no text")?]);
+    fleet.hub_args(&["--credentials-dir", folder.to_str().context("the path is not UTF-8")?]);
     fleet.start_hub()?;
     fleet.join("a", Where::Memory)?;
     let of_team = |status: &Json| {
         let all = status["sources"].as_array().cloned().unwrap_or_default();
-        all.into_iter().find(|one| one["source"] == "team").unwrap_or_default()
+        all.into_iter().find(|item| item["source"] == "team").unwrap_or_default()
     };
-    let status = fleet.wait("the refusal is told", |status| {
+    let status = fleet.wait("the credentials error is reported", |status| {
         of_team(status)["defects"].as_array().is_some_and(|all| all.len() == 2)
     })?;
     let defect = of_team(&status)["defects"][0].clone();
@@ -221,7 +222,7 @@ fn a_further_source_uses_the_credentials_that_the_root_gives_it() -> Result<()> 
     fleet.repo.commit("the team may use these")?;
     fleet.wait("the team's charts run", |status| {
         ["team/web", "team/api"].iter().all(|name| {
-            bundle(status, "a", name).is_some_and(|one| one["commit"] == commit.as_str() && one["sync"] == "Applied")
+            bundle(status, "a", name).is_some_and(|item| item["commit"] == commit.as_str() && item["sync"] == "Applied")
         })
     })?;
     Ok(())

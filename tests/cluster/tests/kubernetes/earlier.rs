@@ -1,4 +1,4 @@
-//! A cluster that is put back to an earlier state, or installed anew, under a spoke that knows better.
+//! Tests a spoke whose cluster is restored from a backup or reinstalled.
 
 use anyhow::{Result, ensure};
 use spoke_core::port::Cluster as _;
@@ -7,14 +7,14 @@ use tests_cluster::site::{Site, config_map};
 use tests_tools::audit::Entry;
 use tests_tools::{Cluster, Options};
 
-fn waits_for(site: &Site, name: &str, value: &'static str) -> Result<()> {
+fn wait_value(site: &Site, name: &str, value: &'static str) -> Result<()> {
     site.wait_object(&format!("{name} has {value}"), ("configmap", name, "web"), |found| {
-        found.is_some_and(|one| one["data"]["key"] == value)
+        found.is_some_and(|item| item["data"]["key"] == value)
     })
 }
 
-/// The bundle as it is in the backup, and then with a change, something new and something gone.
-fn with_backup(site: &mut Site, backup: &std::path::Path) -> Result<()> {
+/// Deploys a bundle, takes a backup, and then changes, adds and removes one object each.
+fn deploy_and_back_up(site: &mut Site, backup: &std::path::Path) -> Result<()> {
     site.bundle("web", "  namespace: web\n")?;
     site.write("web/config.yaml", &config_map("config", "1"))?;
     site.write("web/old.yaml", &config_map("old", "1"))?;
@@ -23,62 +23,65 @@ fn with_backup(site: &mut Site, backup: &std::path::Path) -> Result<()> {
     site.write("web/config.yaml", &config_map("config", "2"))?;
     site.write("web/new.yaml", &config_map("new", "1"))?;
     site.remove("web/old.yaml")?;
-    site.settle("and what came later")
+    site.settle("changes after the backup")
 }
 
 #[test]
-fn a_cluster_from_a_backup_becomes_what_git_says_now() -> Result<()> {
+fn restored_cluster_converges_to_git() -> Result<()> {
     let mut site = Site::joined(Options::bare("restored"))?;
     let backup = site.fleet.dir().join("backup");
-    with_backup(&mut site, &backup)?;
+    deploy_and_back_up(&mut site, &backup)?;
 
-    // While no spoke runs, as after a disaster.
+    // Restore while the spoke is stopped, as in disaster recovery.
     site.kill_spoke()?;
     site.cluster.put_back(Some(&backup))?;
     ensure!(site.object("configmap", "config", "web")?["data"]["key"] == "1");
     ensure!(site.get("configmap", "old", "web")?.is_some() && site.get("configmap", "new", "web")?.is_none());
     site.start_spoke()?;
-    waits_for(&site, "config", "2")?;
-    waits_for(&site, "new", "1")?;
-    site.wait_object("what Git dropped goes", ("configmap", "old", "web"), |found| found.is_none())?;
+    wait_value(&site, "config", "2")?;
+    wait_value(&site, "new", "1")?;
+    site.wait_object("objects removed from Git are pruned", ("configmap", "old", "web"), |found| found.is_none())?;
 
-    // And under a spoke that runs: the hub knows that this is not the state it spoke with last.
+    // Restore while the spoke runs. The hub detects that the state differs from the last session.
     site.cluster.put_back(Some(&backup))?;
-    site.fleet.wait("the hub asks who this is", |status| status.to_string().contains("duplicateIdentity"))?;
+    site.fleet.wait("the hub reports an identity conflict", |status| status.to_string().contains("duplicateIdentity"))?;
     Ok(())
 }
 
-/// What spokes wrote outside of their own namespace, since the audit log had `mark` entries.
-fn written(site: &Site, mark: usize) -> Result<Vec<String>> {
+/// The spoke's writes outside its own namespace after `audit_offset` in the audit log.
+fn written(site: &Site, audit_offset: usize) -> Result<Vec<String>> {
     let all = site.cluster.audit()?;
-    let ours = all[mark..].iter().filter(|one| one.user_agent.starts_with("drover-spoke/"));
-    let is_own = |one: &Entry| one.namespace == "drover-system" || one.name == "drover-system";
-    let writes = ours.filter(|one| ["create", "update", "patch", "delete"].contains(&one.verb.as_str()));
-    Ok(writes.filter(|one| !is_own(one) && one.code < 300).map(|one| format!("{} {}", one.verb, one.uri)).collect())
+    let ours = all[audit_offset..].iter().filter(|item| item.user_agent.starts_with("drover-spoke/"));
+    let is_own = |item: &Entry| item.namespace == "drover-system" || item.name == "drover-system";
+    let writes = ours.filter(|item| ["create", "update", "patch", "delete"].contains(&item.verb.as_str()));
+    Ok(writes
+        .filter(|item| !is_own(item) && item.code < 300)
+        .map(|item| format!("{} {}", item.verb, item.uri))
+        .collect())
 }
 
 #[test]
-fn a_cluster_installed_anew_gets_nothing_before_an_operator_says_so() -> Result<()> {
+fn reinstalled_cluster_gets_no_writes_until_approved() -> Result<()> {
     let mut site = Site::joined(Options::bare("reinstalled"))?;
     site.bundle("web", "  namespace: web\n")?;
     site.write("web/config.yaml", &config_map("config", "1"))?;
     site.settle("before")?;
 
-    // Under a spoke that runs, and sees all of its objects vanish.
-    let mark = site.cluster.audit()?.len();
+    // Reinstall while the spoke runs, so that it sees all its objects disappear.
+    let audit_offset = site.cluster.audit()?.len();
     site.cluster.put_back(None)?;
-    site.fleet.wait("the hub asks who this is", |status| status.to_string().contains("reinstalled or cloned"))?;
-    ensure!(written(&site, mark)?.is_empty(), "{:#?}", written(&site, mark)?);
+    site.fleet.wait("the hub reports an identity conflict", |status| status.to_string().contains("reinstalled or cloned"))?;
+    ensure!(written(&site, audit_offset)?.is_empty(), "{:#?}", written(&site, audit_offset)?);
 
-    // And under one that starts, where somebody has something of the same name by now.
+    // Reinstall while the spoke is stopped, and create an unrelated object with the same name.
     site.kill_spoke()?;
     site.cluster.put_back(None)?;
     site.kubectl(&["create", "namespace", "web"])?;
     site.kubectl(&["create", "configmap", "config", "-n", "web", "--from-literal=key=theirs"])?;
-    let mark = site.cluster.audit()?.len();
+    let audit_offset = site.cluster.audit()?.len();
     site.start_spoke()?;
     site.wait_spoke_says("NOT REACHED")?;
-    ensure!(written(&site, mark)?.is_empty(), "{:#?}", written(&site, mark)?);
+    ensure!(written(&site, audit_offset)?.is_empty(), "{:#?}", written(&site, audit_offset)?);
     ensure!(site.object("configmap", "config", "web")?["data"]["key"] == "theirs");
     Ok(())
 }
@@ -88,10 +91,10 @@ async fn client(cluster: &Cluster) -> KubeCluster {
     KubeCluster::connect(&access, cluster.dir().join("packs")).await.unwrap()
 }
 
-/// What a process remembers of the cluster is worth nothing then: it must give up the Lease once, and read all of it
-/// anew when it has it again.
+/// Cached cluster state is invalid after a restore or reinstall. The process must lose the Lease once, so that it
+/// reloads everything when it reacquires it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_process_notices_by_its_lease_that_the_cluster_is_another() {
+async fn lease_detects_restored_or_reinstalled_cluster() {
     drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
     let mut real = Cluster::start(Options::bare("earlier")).unwrap();
     let cluster = client(&real).await;
@@ -100,13 +103,13 @@ async fn a_process_notices_by_its_lease_that_the_cluster_is_another() {
     let before = cluster.uid().await.unwrap();
     let backup = real.dir().join("backup");
     real.back_up(&backup).unwrap();
-    assert!(lease().await, "a server that was away is the same one");
+    assert!(lease().await, "a server restart must keep the Lease");
 
     real.put_back(Some(&backup)).unwrap();
-    assert!(!lease().await && lease().await, "an earlier state");
+    assert!(!lease().await && lease().await, "a restore must lose the Lease once");
 
     real.put_back(None).unwrap();
-    assert!(!lease().await, "another cluster");
+    assert!(!lease().await, "a reinstall must lose the Lease");
     assert_ne!(cluster.uid().await.unwrap(), before);
     assert!(lease().await);
 }

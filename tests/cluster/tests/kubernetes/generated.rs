@@ -1,4 +1,4 @@
-//! A chart that generates a password and certificates, with the real Helm, hub and spokes.
+//! Tests a chart that generates a password and certificates, using real Helm, hub and spoke processes.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value as Json;

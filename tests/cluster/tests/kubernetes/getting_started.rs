@@ -1,5 +1,4 @@
-//! What the documents tell people to type, typed: docs/getting-started.md from the first block to
-//! the last, and the manifests of deploy/ with the rights that they give.
+//! Runs every shell block of docs/getting-started.md, and checks the manifests and permissions in deploy/.
 
 use std::collections::VecDeque;
 use std::net::TcpListener;
@@ -15,11 +14,10 @@ use tests_tools::{Cluster, Options, process};
 
 const PAGE: &str = include_str!("../../../../docs/getting-started.md");
 const MANIFESTS: &str = include_str!("../../../../deploy/spoke/admin.yaml");
-/// The port of the page.
+/// The port used on the page.
 const PORT: &str = "7443";
 
-/// The page as it is typed: a kubeconfig where `FILE` stands, and a free port for the one that it
-/// names, since tests run side by side.
+/// Runs the page's blocks with a kubeconfig in place of `FILE`, and with a free port because tests run in parallel.
 struct Reader {
     blocks: VecDeque<String>,
     shell: Shell,
@@ -40,15 +38,15 @@ impl Reader {
         Ok(Self { blocks, shell, cluster, home, port })
     }
 
-    /// Types the next block.
+    /// Runs the next block.
     fn next(&mut self) -> Result<String> {
-        let block = self.blocks.pop_front().context("the page has fewer blocks than this test knows")?;
+        let block = self.blocks.pop_front().context("the page has fewer blocks than this test expects")?;
         let kubeconfig = self.cluster.kubeconfig();
         let kubeconfig = kubeconfig.to_str().context("a path that is not UTF-8")?;
         self.shell.run(&block.replace("FILE", kubeconfig).replace(PORT, &self.port))
     }
 
-    /// `drover` beside the shell; `None` where it fails.
+    /// Runs `drover` outside the shell. Returns `None` if it fails.
     fn drover(&self, args: &[&str]) -> Result<Option<String>> {
         let mut command = Command::new(program("drover")?);
         shell::environment(&mut command, self.home.path())?;
@@ -56,14 +54,14 @@ impl Reader {
         Ok(output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned()))
     }
 
-    /// Waits until the status is as it should be.
-    fn wait_status(&self, what: &str, is_so: impl Fn(&Json) -> bool) -> Result<()> {
+    /// Waits until the hub status matches the predicate.
+    fn wait_status(&self, description: &str, predicate: impl Fn(&Json) -> bool) -> Result<()> {
         let mut last = Json::Null;
-        let found = wait_for(what, || {
+        let found = wait_for(description, || {
             if let Some(text) = self.drover(&["status", "-o", "json"])? {
                 last = serde_json::from_str(&text)?;
             }
-            Ok(is_so(&last))
+            Ok(predicate(&last))
         });
         found.with_context(|| format!("{last:#}"))
     }
@@ -76,7 +74,7 @@ impl Reader {
         })
     }
 
-    /// The text in the cluster; `None` where the ConfigMap is not there.
+    /// The text in the live ConfigMap, or `None` if it does not exist.
     fn text(&self) -> Result<Option<String>> {
         let get = ["-n", "hello", "get", "configmap", "hello", "-o", "jsonpath={.data.text}"];
         let output = self.cluster.kubectl(get)?;
@@ -101,7 +99,7 @@ fn ensure_all(text: &str, parts: &[&str]) -> Result<()> {
 }
 
 #[test]
-fn getting_started_does_what_it_says() -> Result<()> {
+fn getting_started_guide_works() -> Result<()> {
     let mut page = Reader::start()?;
     page.next().context("the files")?;
     ensure_all(&page.next()?, &["1 bundle, 1 cluster: 0 defects, 0 notes", "text: Hello, world"])?;
@@ -129,24 +127,24 @@ fn getting_started_does_what_it_says() -> Result<()> {
         fleet::bundle(status, "kitchen", "main/hello").is_some_and(|hello| hello["hold"]["kind"] == "guard")
     })?;
     ensure_all(&page.next()?, &["drover rollout approve main/hello --deletions", "ConfigMap hello/hello"])?;
-    ensure!(page.text()?.is_some(), "nothing goes before somebody says so");
+    ensure!(page.text()?.is_some(), "the object was deleted before approval");
     ensure_all(&page.next()?, &["ConfigMap hello/hello", "approved"])?;
     page.wait_text(None)?;
     page.next().context("the end")?;
-    ensure!(page.blocks.is_empty(), "the page has more blocks than this test knows: {:?}", page.blocks);
+    ensure!(page.blocks.is_empty(), "the page has more blocks than this test expects: {:?}", page.blocks);
     Ok(())
 }
 
 #[test]
-fn the_manifests_of_deploy_are_accepted_and_give_what_a_spoke_needs() -> Result<()> {
+fn deploy_manifests_are_valid_and_grant_enough_permissions() -> Result<()> {
     const NAME: &str = "store-berlin";
     const USER: &str = "system:serviceaccount:drover-system:drover-spoke";
     let cluster = Cluster::start(Options::full(NAME))?;
-    ensure!(MANIFESTS.contains("EDIT"), "the file says where to put names");
+    ensure!(MANIFESTS.contains("EDIT"), "the manifests must contain the EDIT placeholder");
     cluster.kubectl_text(["create", "namespace", "drover-system"], "")?;
     let secret = ["-n", "drover-system", "create", "secret", "generic", "drover-join", "--from-literal=token=x"];
     cluster.kubectl_text(secret, "")?;
-    // Strict: a field that the API server does not know is an error.
+    // Strict validation rejects unknown fields.
     cluster.kubectl_text(["apply", "--validate=strict", "-f", "-"], &MANIFESTS.replace("EDIT", NAME))?;
 
     let mut fleet = Fleet::new()?;
@@ -156,15 +154,18 @@ fn the_manifests_of_deploy_are_accepted_and_give_what_a_spoke_needs() -> Result<
     let commit = fleet.repo.commit("the retail example")?;
     fleet.start_hub()?;
     fleet.join(NAME, Where::Kube(kubeconfig))?;
-    fleet.wait("the spoke is there", |status| {
+    fleet.wait("the spoke is connected", |status| {
         let all = status["clusters"].as_array().map(Vec::as_slice).unwrap_or_default();
-        all.iter().any(|one| one["cluster"] == NAME && one["connected"] == true)
+        all.iter().any(|item| item["cluster"] == NAME && item["connected"] == true)
     })?;
     fleet.wait_settled(&commit)?;
 
     let audit = cluster.audit()?;
     let ours = || audit.iter().filter(|entry| entry.user == USER);
-    ensure!(ours().any(|entry| entry.verb == "patch" && entry.resource == "deployments"), "it was not this account");
+    ensure!(
+        ours().any(|entry| entry.verb == "patch" && entry.resource == "deployments"),
+        "the spoke did not use its service account"
+    );
     let refused: Vec<_> = ours().filter(|entry| entry.code == 403).collect();
     ensure!(refused.is_empty(), "{refused:#?}\n{}", fleet.spoke_log(NAME));
     Ok(())

@@ -1,5 +1,4 @@
-//! Sources on a real Git server: Gitea over HTTPS with a CA of its own and a token, and over ssh with
-//! the real ssh program.
+//! Tests Git fetches from Gitea, over HTTPS with a private CA and a token, and over SSH with the real `ssh` program.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -25,7 +24,7 @@ fn fetch(source: &Source) -> Result<Fetched, FetchError> {
     runtime.block_on(fetcher.fetch(source))
 }
 
-/// A Gitea with one repository, and a work tree that is pushed to it.
+/// A Gitea instance with one repository, and a work tree that pushes to it.
 struct Served {
     gitea: Gitea,
     dir: TempDir,
@@ -33,11 +32,11 @@ struct Served {
 
 impl Served {
     fn new() -> Self {
-        let served = Self { gitea: Gitea::start().unwrap(), dir: tempfile::tempdir().unwrap() };
-        served.gitea.create("fleet").unwrap();
-        fs::create_dir(served.tree()).unwrap();
-        served.git(&["init", "-q", "-b", "main"]);
-        served
+        let server = Self { gitea: Gitea::start().unwrap(), dir: tempfile::tempdir().unwrap() };
+        server.gitea.create("fleet").unwrap();
+        fs::create_dir(server.tree()).unwrap();
+        server.git(&["init", "-q", "-b", "main"]);
+        server
     }
 
     fn tree(&self) -> PathBuf {
@@ -67,7 +66,7 @@ impl Served {
         }
     }
 
-    /// Puts these files, and no others, into the folder of credentials.
+    /// Replaces the contents of the credentials folder with these files.
     fn credentials(&self, files: &[(&str, &str)]) {
         let folder = self.dir.path().join("credentials");
         let _ = fs::remove_dir_all(&folder);
@@ -93,56 +92,56 @@ fn key(dir: &Path, name: &str) -> (String, String) {
 
 #[test]
 fn gitea_over_https_with_its_own_ca_and_a_token() {
-    let served = Served::new();
-    let first = served.push("one");
-    let source = served.source(served.gitea.https("fleet"), "mirror");
-    let (ca, token) = (served.gitea.ca(), served.gitea.token());
-    served.credentials(&[("token", token), ("ca.crt", ca)]);
+    let server = Served::new();
+    let first = server.push("one");
+    let source = server.source(server.gitea.https("fleet"), "mirror");
+    let (ca, token) = (server.gitea.ca(), server.gitea.token());
+    server.credentials(&[("token", token), ("ca.crt", ca)]);
     assert_eq!(fetch(&source).unwrap().commit, first);
-    let second = served.push("two");
+    let second = server.push("two");
     assert_eq!(fetch(&source).unwrap().commit, second);
     assert_eq!(text(&source, &second), "two");
-    served.credentials(&[("username", "drover"), ("password", token), ("ca.crt", ca)]);
+    server.credentials(&[("username", "drover"), ("password", token), ("ca.crt", ca)]);
     assert!(fetch(&source).unwrap().unchanged);
 
-    served.credentials(&[("token", "0123456789012345678901234567890123456789"), ("ca.crt", ca)]);
+    server.credentials(&[("token", "0123456789012345678901234567890123456789"), ("ca.crt", ca)]);
     assert!(matches!(fetch(&source), Err(FetchError::Refused { .. })));
-    served.credentials(&[("ca.crt", ca)]);
+    server.credentials(&[("ca.crt", ca)]);
     assert!(matches!(fetch(&source), Err(FetchError::Refused { .. })));
-    served.credentials(&[("token", token)]);
+    server.credentials(&[("token", token)]);
     assert!(matches!(fetch(&source), Err(FetchError::Untrusted { .. })));
-    served.credentials(&[("token", token), ("ca.crt", ca)]);
-    let absent = served.source(served.gitea.https("absent"), "other");
+    server.credentials(&[("token", token), ("ca.crt", ca)]);
+    let absent = server.source(server.gitea.https("absent"), "other");
     assert!(matches!(fetch(&absent), Err(FetchError::NotARepository { .. })));
     assert_eq!(text(&source, &second), "two");
 }
 
 #[test]
 fn gitea_over_ssh_with_a_key_and_known_hosts() {
-    let served = Served::new();
-    let first = served.push("one");
-    let source = served.source(served.gitea.ssh("fleet"), "mirror");
-    let known = served.gitea.known_hosts().unwrap();
-    let ((private, public), (other, _)) = (key(served.dir.path(), "key"), key(served.dir.path(), "other"));
-    served.gitea.admit(&public).unwrap();
-    served.credentials(&[("identity", &private), ("known_hosts", &known)]);
+    let server = Served::new();
+    let first = server.push("one");
+    let source = server.source(server.gitea.ssh("fleet"), "mirror");
+    let known = server.gitea.known_hosts().unwrap();
+    let ((private, public), (other, _)) = (key(server.dir.path(), "key"), key(server.dir.path(), "other"));
+    server.gitea.admit(&public).unwrap();
+    server.credentials(&[("identity", &private), ("known_hosts", &known)]);
     assert_eq!(fetch(&source).unwrap().commit, first);
-    let second = served.push("two");
+    let second = server.push("two");
     assert_eq!(fetch(&source).unwrap().commit, second);
     assert!(fetch(&source).unwrap().unchanged);
     assert_eq!(text(&source, &second), "two");
-    let absent = served.source(served.gitea.ssh("absent"), "elsewhere");
+    let absent = server.source(server.gitea.ssh("absent"), "elsewhere");
     let error = fetch(&absent).unwrap_err();
     assert!(matches!(error, FetchError::NotARepository { .. }), "{error}");
 
-    served.credentials(&[("identity", &other), ("known_hosts", &known)]);
+    server.credentials(&[("identity", &other), ("known_hosts", &known)]);
     let error = fetch(&source).unwrap_err();
     assert!(matches!(error, FetchError::Refused { .. }), "{error}");
-    // Another server than the one that was known, and one that was never known.
+    // A changed host key, then an unknown host.
     let (address, _) = known.split_once(' ').unwrap();
-    let (_, stranger) = key(served.dir.path(), "stranger");
-    for hosts in [format!("{address} {stranger}"), format!("example.com {stranger}")] {
-        served.credentials(&[("identity", &private), ("known_hosts", &hosts)]);
+    let (_, unknown_key) = key(server.dir.path(), "stranger");
+    for hosts in [format!("{address} {unknown_key}"), format!("example.com {unknown_key}")] {
+        server.credentials(&[("identity", &private), ("known_hosts", &hosts)]);
         let error = fetch(&source).unwrap_err();
         assert!(matches!(error, FetchError::Untrusted { .. }), "{error}");
     }

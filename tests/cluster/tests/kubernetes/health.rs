@@ -1,4 +1,4 @@
-//! How live objects are doing that real controllers wrote, as `drover-spoke health` and `drover status` tell it.
+//! Tests the health that `drover-spoke health` and `drover status` report for objects with real controller status.
 
 use std::process::Command;
 
@@ -7,17 +7,16 @@ use serde_json::{Value as Json, json};
 use tests_cluster::site::Site;
 use tests_tools::{Options, fleet};
 
-/// One cluster serves both.
 #[test]
-fn health_is_told_of_live_objects() -> Result<()> {
+fn reports_health_of_live_objects() -> Result<()> {
     let site = Site::joined(Options::full("health"))?;
     site.cluster.kubectl_text(["create", "-f", "-"], &definition("cert-manager.io", "Certificate"))?;
     site.cluster.kubectl_text(["create", "-f", "-"], &definition("example.com", "Database"))?;
-    what_kubectl_prints_is_judged(&site)?;
-    checks_of_git_decide(&site)
+    assesses_kubectl_output(&site)?;
+    health_checks_from_git_apply(&site)
 }
 
-/// A definition whose controller is the test.
+/// A CRD for which the test acts as the controller.
 fn definition(group: &str, kind: &str) -> String {
     let singular = kind.to_lowercase();
     format!(
@@ -56,7 +55,7 @@ spec:
     )
 }
 
-/// Nobody provisions volumes; the class of one claim waits for a pod before anybody is asked to.
+/// There is no volume provisioner. One claim's StorageClass delays provisioning until a pod uses the claim.
 const OTHERS: &str = r#"
 apiVersion: batch/v1
 kind: Job
@@ -91,14 +90,14 @@ kind: Certificate
 metadata: {name: tls}
 "#;
 
-/// What a controller would write.
+/// Writes a status as a controller would.
 fn write_status(site: &Site, (kind, name, namespace): (&str, &str, &str), status: &Json) -> Result<()> {
     let patch = json!({"status": status}).to_string();
     let args = ["patch", kind, name, "-n", namespace, "--subresource=status", "--type=merge", "-p", &patch];
     site.kubectl(&args).map(drop)
 }
 
-fn what_kubectl_prints_is_judged(site: &Site) -> Result<()> {
+fn assesses_kubectl_output(site: &Site) -> Result<()> {
     site.kubectl(&["create", "namespace", "judged"])?;
     let manifests = [
         deployment("available", "replicas: 2", ""),
@@ -110,7 +109,7 @@ fn what_kubectl_prints_is_judged(site: &Site) -> Result<()> {
     let certificate = json!({"conditions": [{"type": "Ready", "status": "False", "reason": "Failed",
         "message": "Failed to verify ACME account", "lastTransitionTime": "2026-01-01T00:00:00Z"}]});
     write_status(site, ("certificates.cert-manager.io", "tls", "judged"), &certificate)?;
-    // The controllers have come to their end with these, too.
+    // Wait until the controllers have finished with these objects.
     let waited = [
         "--for=condition=Available deployment/available",
         "--for=condition=Progressing=False deployment/failing",
@@ -118,8 +117,8 @@ fn what_kubectl_prints_is_judged(site: &Site) -> Result<()> {
         "--for=condition=Suspended job/suspended",
         r"--for=jsonpath={.metadata.annotations.volume\.kubernetes\.io/storage-provisioner} pvc/at-once",
     ];
-    for one in waited {
-        let args = ["wait", "-n", "judged", "--timeout=300s"].into_iter().chain(one.split(' '));
+    for item in waited {
+        let args = ["wait", "-n", "judged", "--timeout=300s"].into_iter().chain(item.split(' '));
         site.kubectl(&args.collect::<Vec<_>>())?;
     }
     let kinds = "deployments,jobs,persistentvolumeclaims,certificates.cert-manager.io";
@@ -128,8 +127,10 @@ fn what_kubectl_prints_is_judged(site: &Site) -> Result<()> {
     let mut command = Command::new(fleet::program("drover-spoke")?);
     command.args(["health", "-o", "json", "-f"]).arg(&file);
     let verdicts: Vec<Json> = serde_json::from_str(&fleet::run(command)?)?;
-    let verdicts: Vec<[&str; 3]> =
-        verdicts.iter().map(|one| ["object", "health", "reason"].map(|key| one[key].as_str().unwrap_or("?"))).collect();
+    let verdicts: Vec<[&str; 3]> = verdicts
+        .iter()
+        .map(|item| ["object", "health", "reason"].map(|key| item[key].as_str().unwrap_or("?")))
+        .collect();
     let expected = [
         ["Deployment.apps judged/available", "Healthy", ""],
         [
@@ -147,16 +148,16 @@ fn what_kubectl_prints_is_judged(site: &Site) -> Result<()> {
             "condition Ready is False: Failed: Failed to verify ACME account",
         ],
     ];
-    let is_so = |(one, expected): (&[&str; 3], &[&str; 3])| {
-        // The name of a ReplicaSet is not known beforehand.
-        one[..2] == expected[..2] && one[2].starts_with(expected[2]) && one[2].is_empty() == expected[2].is_empty()
+    let predicate = |(item, expected): (&[&str; 3], &[&str; 3])| {
+        // Match the reason by prefix, because the ReplicaSet name is generated.
+        item[..2] == expected[..2] && item[2].starts_with(expected[2]) && item[2].is_empty() == expected[2].is_empty()
     };
-    ensure!(verdicts.len() == expected.len() && verdicts.iter().zip(&expected).all(is_so), "{verdicts:#?}");
+    ensure!(verdicts.len() == expected.len() && verdicts.iter().zip(&expected).all(predicate), "{verdicts:#?}");
     Ok(())
 }
 
-/// The fleet's check is about all databases, and one bundle thinks otherwise about its own.
-fn checks_of_git_decide(site: &Site) -> Result<()> {
+/// A fleet-wide check covers all databases, and one bundle overrides it.
+fn health_checks_from_git_apply(site: &Site) -> Result<()> {
     let check = r#"
 apiVersion: drover.dev/v1alpha1
 kind: HealthCheck
@@ -183,8 +184,8 @@ spec:
         let shown = site.fleet.wait(&format!("{expected:?}"), |status| {
             expected.iter().all(|(name, health)| {
                 let bundle = fleet::bundle(status, site.name(), name);
-                bundle.is_some_and(|one| {
-                    one["health"] == *health && one["sync"] == "Applied" && one["commit"] == commit.as_str()
+                bundle.is_some_and(|item| {
+                    item["health"] == *health && item["sync"] == "Applied" && item["commit"] == commit.as_str()
                 })
             })
         });
@@ -200,7 +201,7 @@ spec:
     is_shown("Degraded", "Healthy")?;
     report(&json!({"phase": "Running", "replicas": 1}))?;
     is_shown("Healthy", "Progressing")?;
-    // What no check selects is judged by its conditions, of which it has none.
+    // Without a check, health comes from the object's conditions, and this object has none.
     site.remove("checks.drover.yaml")?;
     report(&json!({"phase": "Lost", "replicas": 2}))?;
     site.settle("without the fleet's check")

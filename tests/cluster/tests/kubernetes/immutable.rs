@@ -1,30 +1,29 @@
-//! Fields that a real API server lets nobody change: what is said, and what `drover.dev/replace`
-//! does; and a port that one workload hands over to the next.
+//! Tests changes to immutable fields with and without `drover.dev/replace`, and a host port moving between workloads.
 
 use anyhow::{Result, ensure};
 use tests_cluster::site::Site;
 use tests_tools::{Options, fleet};
 
-/// One cluster serves all: each case has a bundle of its own.
+/// The cases share one cluster and use separate bundles.
 #[test]
-fn what_cannot_change_is_said_or_made_anew_where_asked() -> Result<()> {
+fn immutable_changes_are_reported_or_recreate_the_object() -> Result<()> {
     let site = Site::joined(Options::full("immutable"))?;
-    a_service_s_cluster_ip(&site)?;
-    a_stateful_set_s_claim_templates(&site)?;
-    a_role_binding_s_role(&site)?;
-    a_job_s_template(&site)?;
-    a_host_port_is_handed_over(&site)
+    service_cluster_ip(&site)?;
+    stateful_set_claim_templates(&site)?;
+    role_binding_role_ref(&site)?;
+    job_template(&site)?;
+    host_port_moves_to_new_workload(&site)
 }
 
 fn annotation(replace: Option<&str>) -> String {
-    replace.map(|how| format!("drover.dev/replace: {how}")).unwrap_or_default()
+    replace.map(|policy| format!("drover.dev/replace: {policy}")).unwrap_or_default()
 }
 
 fn uid(site: &Site, kind: &str, name: &str, namespace: &str) -> Result<String> {
     Ok(site.object(kind, name, namespace)?["metadata"]["uid"].to_string())
 }
 
-fn a_service_s_cluster_ip(site: &Site) -> Result<()> {
+fn service_cluster_ip(site: &Site) -> Result<()> {
     let service = |ip: &str, replace: Option<&str>| {
         let annotations = annotation(replace);
         format!(
@@ -40,14 +39,14 @@ fn a_service_s_cluster_ip(site: &Site) -> Result<()> {
     site.wait_explained("main/address", &["Service address/web", "spec.clusterIP", "drover.dev/replace"])?;
     ensure!(uid(site, "service", "web", "address")? == before);
     site.write("address/all.yaml", &service("10.0.0.102", Some("recreate")))?;
-    site.settle("another address, made anew")?;
+    site.settle("recreate with another address")?;
     ensure!(site.object("service", "web", "address")?["spec"]["clusterIP"] == "10.0.0.102");
     ensure!(uid(site, "service", "web", "address")? != before);
     Ok(())
 }
 
-/// Its pods stay: only the StatefulSet is made anew.
-fn a_stateful_set_s_claim_templates(site: &Site) -> Result<()> {
+/// Only the StatefulSet is recreated; its pods are kept.
+fn stateful_set_claim_templates(site: &Site) -> Result<()> {
     let set = |size: &str, replace: Option<&str>| {
         let annotations = annotation(replace);
         format!(
@@ -67,7 +66,7 @@ spec:
 "#
         )
     };
-    // Nobody makes volumes here: the claims are bound by hand.
+    // There is no provisioner, so create the volume by hand.
     let volume = "apiVersion: v1\nkind: PersistentVolume\nmetadata: {name: db}\nspec:\n  capacity: {storage: 5Gi}\n  accessModes: [ReadWriteOnce]\n  \
                   storageClassName: none\n  hostPath: {path: /nowhere}\n";
     site.cluster.kubectl_text(["create", "-f", "-"], volume)?;
@@ -82,13 +81,13 @@ spec:
     ensure!(uid(site, "statefulset", "db", "claims")? == before);
     site.write("claims/all.yaml", &set("2Gi", Some("orphan")))?;
     site.settle("a larger claim, its pods kept")?;
-    ensure!(uid(site, "statefulset", "db", "claims")? != before, "it was not made anew");
-    ensure!(uid(site, "pod", "db-0", "claims")? == pod, "its pod went along");
+    ensure!(uid(site, "statefulset", "db", "claims")? != before, "the StatefulSet was not recreated");
+    ensure!(uid(site, "pod", "db-0", "claims")? == pod, "the pod was deleted with the StatefulSet");
     Ok(())
 }
 
-/// Nobody has to ask for that.
-fn a_role_binding_s_role(site: &Site) -> Result<()> {
+/// Bindings are recreated without an annotation.
+fn role_binding_role_ref(site: &Site) -> Result<()> {
     site.bundle("bound", "  namespace: bound\n")?;
     for role in ["view", "edit"] {
         let binding = |kind: &str| {
@@ -107,7 +106,7 @@ fn a_role_binding_s_role(site: &Site) -> Result<()> {
     Ok(())
 }
 
-fn a_job_s_template(site: &Site) -> Result<()> {
+fn job_template(site: &Site) -> Result<()> {
     let job = |image: &str, replace: Option<&str>| {
         let annotations = annotation(replace);
         format!(
@@ -122,16 +121,16 @@ fn a_job_s_template(site: &Site) -> Result<()> {
     site.write("once/all.yaml", &job("registry.example/once:2", None))?;
     site.settle("another template")?;
     let second = uid(site, "job", "once", "once")?;
-    ensure!(first != second, "a Job is made anew without being asked");
+    ensure!(first != second, "a Job must be recreated without an annotation");
     site.write("once/all.yaml", &job("registry.example/once:3", Some("never")))?;
-    site.fleet.repo.commit("a template that must not")?;
+    site.fleet.repo.commit("change the template with replace: never")?;
     site.wait_explained("main/once", &["Job.batch once/once", "spec.template"])?;
     ensure!(uid(site, "job", "once", "once")? == second);
     site.write("once/all.yaml", &job("registry.example/once:2", None))
 }
 
-/// The node has the port once: the old workload must be gone before the new one can be Healthy.
-fn a_host_port_is_handed_over(site: &Site) -> Result<()> {
+/// Only one pod can bind the host port, so the old workload must be deleted before the new one can become Healthy.
+fn host_port_moves_to_new_workload(site: &Site) -> Result<()> {
     let daemon = |name: &str| {
         format!(
             r#"
@@ -153,8 +152,8 @@ spec:
     site.settle("a workload on a port of the node")?;
     site.remove("port/old.yaml")?;
     site.write("port/new.yaml", &daemon("new"))?;
-    site.settle("its successor")?;
-    fleet::wait_for("the old one is gone", || Ok(site.get("daemonset", "old", "port")?.is_none()))?;
+    site.settle("replace the workload")?;
+    fleet::wait_for("the old DaemonSet is deleted", || Ok(site.get("daemonset", "old", "port")?.is_none()))?;
     ensure!(site.object("daemonset", "new", "port")?["status"]["numberReady"] == 1);
     Ok(())
 }

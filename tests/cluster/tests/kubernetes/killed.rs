@@ -1,31 +1,31 @@
-//! The spoke is killed at a step of a change: before a write reaches the API server, or after it
-//! did and before the answer came. Whatever the step, it converges once it runs again; nothing is left
-//! over, nothing is made twice.
+//! Kills the spoke at each write of a change, either before the write reaches the API server or before its response
+//! arrives. After a restart the spoke must converge with no leftover or duplicate objects.
 //!
-//! `make test` takes every 13th step.
-//! In `make test-full` every step is a run, once before its write and once after it; `DROVER_FROM` begins at a later one. A first install has
-//! one object of each stage; `DROVER_OBJECTS=60` fills it up with ConfigMaps, each of which is two more runs.
+//! `make test` samples every 13th write. `make test-full` tests every write, both before and after it; `DROVER_FROM`
+//! sets the first one. A first install has one object per stage. `DROVER_OBJECTS=60` pads it with ConfigMaps, each of
+//! which adds two runs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde_json::Value as Json;
 use tests_cluster::proxy::{Judge, Proxy, Seen, Verdict};
 use tests_cluster::site::{Site, config_map, ensure_no_manager};
 use tests_tools::Options;
 use tests_tools::fleet::{bundle, is_settled};
 
-/// When the spoke is to be killed.
+/// The point at which to kill the spoke.
 #[derive(Clone, Copy, Debug)]
-struct Moment {
-    /// At which write, 1 the first.
+struct KillPoint {
+    /// The 1-based number of the write.
     write: usize,
     /// Whether that write reaches the API server.
     arrives: bool,
 }
 
-/// Stops the world at a moment until the spoke is dead.
+/// Blocks all requests from the kill point until the spoke has been killed.
 #[derive(Default)]
 struct Trap {
     state: Mutex<State>,
@@ -34,62 +34,58 @@ struct Trap {
 
 #[derive(Default)]
 struct State {
-    moment: Option<Moment>,
+    kill_point: Option<KillPoint>,
     writes: usize,
-    /// The write at which it sprang. From then on nothing passes.
-    sprung: Option<String>,
+    /// The write that triggered the trap. No request is forwarded after it.
+    triggered_at: Option<String>,
 }
 
 impl Trap {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap()
-    }
-
-    fn set(&self, moment: Option<Moment>) {
-        *self.state() = State { moment, ..State::default() };
+    fn set(&self, kill_point: Option<KillPoint>) {
+        *self.state.lock() = State { kill_point, ..State::default() };
         self.changed.notify_all();
     }
 
-    fn judge(&self, seen: &Seen) -> Verdict {
-        let mut state = self.state();
-        if state.sprung.is_some() {
+    fn decide(&self, request: &Seen) -> Verdict {
+        let mut state = self.state.lock();
+        if state.triggered_at.is_some() {
             return self.hold(state);
         }
-        // What is not about the change comes and goes with time.
-        let is_step = seen.is_write()
-            && !["/leases", "/events", "/configmaps/drover-status"].iter().any(|part| seen.path.contains(part));
+        // Periodic writes are not steps of the change.
+        let is_step = request.is_write()
+            && !["/leases", "/events", "/configmaps/drover-status"].iter().any(|part| request.path.contains(part));
         if !is_step {
             return Verdict::Pass;
         }
         state.writes += 1;
-        match state.moment {
-            Some(moment) if moment.write == state.writes && moment.arrives => Verdict::Lose,
-            Some(moment) if moment.write == state.writes => {
-                state.sprung = Some(format!("{} {}", seen.method, seen.path));
+        match state.kill_point {
+            Some(kill_point) if kill_point.write == state.writes && kill_point.arrives => Verdict::Lose,
+            Some(kill_point) if kill_point.write == state.writes => {
+                state.triggered_at = Some(format!("{} {}", request.method, request.path));
                 self.hold(state)
             }
             _ => Verdict::Pass,
         }
     }
 
-    fn arrived(&self, seen: &Seen) {
-        let mut state = self.state();
-        state.sprung = Some(format!("{} {}", seen.method, seen.path));
+    fn on_response_dropped(&self, request: &Seen) {
+        let mut state = self.state.lock();
+        state.triggered_at = Some(format!("{} {}", request.method, request.path));
         self.hold(state);
     }
 
-    fn hold(&self, state: MutexGuard<'_, State>) -> Verdict {
-        drop(self.changed.wait_while(state, |state| state.sprung.is_some()).unwrap());
+    fn hold(&self, mut state: MutexGuard<'_, State>) -> Verdict {
+        self.changed.wait_while(&mut state, |state| state.triggered_at.is_some());
         Verdict::Drop
     }
 }
 
-/// The cluster, and what it should run.
+/// The cluster and its expected state.
 struct Run {
     site: Site,
     trap: Arc<Trap>,
     round: usize,
-    /// uid of each object that should be there, after the last round.
+    /// The UID of each object after the last round.
     uids: BTreeMap<String, String>,
 }
 
@@ -127,8 +123,8 @@ fn widget(name: &str, round: usize) -> String {
     format!("apiVersion: example.com/v1\nkind: Widget\nmetadata: {{name: {name}}}\nspec: {{round: {round}}}\n---\n")
 }
 
-/// What each round changes: ten ConfigMaps, five widgets, a Deployment and two hooks of `one`; three
-/// ConfigMaps move to the other bundle, and in the next round back; two go and two others come.
+/// Each round changes ten ConfigMaps, five widgets, a Deployment and two hooks of bundle `one`. It also moves three
+/// ConfigMaps to the other bundle, deletes two and adds two.
 fn manifests(round: usize) -> [(&'static str, String); 2] {
     let is_even = round.is_multiple_of(2);
     let (mut one, mut two) = (DEFINITION.to_owned(), String::new());
@@ -139,13 +135,13 @@ fn manifests(round: usize) -> [(&'static str, String); 2] {
     (0..10).for_each(|at| two += &config_map(&format!("other{at}"), "1"));
     let to = if is_even { &mut one } else { &mut two };
     (0..3).for_each(|at| *to += &config_map(&format!("moves{at}"), &round.to_string()));
-    let comes = if is_even { "even" } else { "odd" };
-    (0..2).for_each(|at| one += &config_map(&format!("{comes}{at}"), "1"));
+    let prefix = if is_even { "even" } else { "odd" };
+    (0..2).for_each(|at| one += &config_map(&format!("{prefix}{at}"), "1"));
     two += &deployment("worker", 0);
     [("one", one), ("two", two)]
 }
 
-/// What should be there, as `kind name`.
+/// The expected objects, as `kind name`.
 fn expected(round: usize) -> BTreeSet<String> {
     let texts = manifests(round);
     let all = texts.iter().flat_map(|(_, text)| text.split("---\n"));
@@ -162,8 +158,8 @@ impl Run {
         let mut site = Site::start(Options::full("killed"))?;
         let trap = Arc::new(Trap::default());
         let (judging, arriving) = (trap.clone(), trap.clone());
-        let judge: Judge = Arc::new(move |seen| judging.judge(seen));
-        let arrived = Arc::new(move |seen: &Seen| arriving.arrived(seen));
+        let judge: Judge = Arc::new(move |request| judging.decide(request));
+        let arrived = Arc::new(move |request: &Seen| arriving.on_response_dropped(request));
         let proxy = Proxy::start(&site.cluster, &site.fleet.dir().join("proxied.json"), judge, arrived)?;
         site.join(proxy.kubeconfig())?;
         for name in ["one", "two"] {
@@ -175,85 +171,88 @@ impl Run {
         Ok(run)
     }
 
-    /// Goes on to the next round; the answer is the write at which the spoke was killed, if it came to that.
-    fn next(&mut self, moment: Option<Moment>) -> Result<Option<String>> {
-        let mark = self.site.cluster.audit()?.len();
+    /// Runs the next round. Returns the write at which the spoke was killed, if the round reached it.
+    fn next(&mut self, kill_point: Option<KillPoint>) -> Result<Option<String>> {
+        let audit_offset = self.site.cluster.audit()?.len();
         for (name, text) in manifests(self.round) {
             self.site.write(&format!("{name}/all.yaml"), &text)?;
         }
-        let sprung = self.go_through(moment)?;
-        let checked = self.check(mark);
-        checked.with_context(|| format!("round {}, killed at {sprung:?}", self.round))?;
+        let triggered_at = self.commit_and_crash(kill_point)?;
+        let checked = self.check(audit_offset);
+        checked.with_context(|| format!("round {}, killed at {triggered_at:?}", self.round))?;
         self.round += 1;
-        Ok(sprung)
+        Ok(triggered_at)
     }
 
-    /// Commits what was written, and sees it through: the spoke is killed at the moment, and runs again.
-    fn go_through(&mut self, moment: Option<Moment>) -> Result<Option<String>> {
-        self.trap.set(moment);
-        let commit = self.site.fleet.repo.commit(&format!("round {}, {moment:?}", self.round))?;
+    /// Commits, kills the spoke at the kill point, restarts it and waits until the fleet has settled.
+    fn commit_and_crash(&mut self, kill_point: Option<KillPoint>) -> Result<Option<String>> {
+        self.trap.set(kill_point);
+        let commit = self.site.fleet.repo.commit(&format!("round {}, {kill_point:?}", self.round))?;
         let settled = self.site.fleet.wait("the spoke is killed, or everything settled", |status| {
-            self.trap.state().sprung.is_some() || self.is_settled(status, &commit)
+            self.trap.state.lock().triggered_at.is_some() || self.is_settled(status, &commit)
         });
-        settled.with_context(|| self.told())?;
-        let sprung = self.trap.state().sprung.clone();
-        if sprung.is_some() {
+        settled.with_context(|| self.diagnostics())?;
+        let triggered_at = self.trap.state.lock().triggered_at.clone();
+        if triggered_at.is_some() {
             self.site.fleet.kill_spoke("killed");
             self.trap.set(None);
             self.site.start_spoke()?;
             let settled = self.site.fleet.wait("everything settled", |status| self.is_settled(status, &commit));
-            settled.with_context(|| format!("killed at {sprung:?}\n{}", self.told()))?;
+            settled.with_context(|| format!("killed at {triggered_at:?}\n{}", self.diagnostics()))?;
         }
-        Ok(sprung)
+        Ok(triggered_at)
     }
 
-    /// A bundle comes that was never there, with its namespace, its definition, a hook and what needs them.
-    fn install(&mut self, name: &str, moment: Moment) -> Result<Option<String>> {
-        let mark = self.site.cluster.audit()?.len();
+    /// Installs a new bundle with a Namespace, a CRD, a hook and objects that depend on them.
+    fn install(&mut self, name: &str, kill_point: KillPoint) -> Result<Option<String>> {
+        let audit_offset = self.site.cluster.audit()?.len();
         let definition = DEFINITION.replace("example.com", &format!("{name}.example.com"));
         let widget = widget("one", 1).replace("example.com", &format!("{name}.example.com"));
         let namespace = format!("apiVersion: v1\nkind: Namespace\nmetadata: {{name: {name}}}\n---\n");
-        let objects = number("DROVER_OBJECTS").unwrap_or(6);
+        let objects = env_number("DROVER_OBJECTS").unwrap_or(6);
         let configs: String = (5..objects).map(|at| config_map(&format!("config{at}"), "1")).collect();
         let rest = hook("before", "PreSync", 1) + &configs + &deployment("web", 1);
         self.site.bundle(name, &format!("  namespace: {name}\n"))?;
         self.site.write(&format!("{name}/all.yaml"), &(definition + &namespace + &widget + &rest))?;
-        let sprung = self.go_through(Some(moment))?;
-        let mut made: BTreeMap<String, usize> = BTreeMap::new();
-        for entry in self.site.cluster.audit()?.iter().skip(mark) {
+        let triggered_at = self.commit_and_crash(Some(kill_point))?;
+        let mut created: BTreeMap<String, usize> = BTreeMap::new();
+        for entry in self.site.cluster.audit()?.iter().skip(audit_offset) {
             let is_ours = entry.user_agent.starts_with("drover-spoke/") && !entry.uri.contains("dryRun");
-            let is_of_it = entry.namespace == name || entry.namespace.is_empty() && entry.name.contains(name);
-            if is_ours && is_of_it && entry.code == 201 && entry.resource != "events" {
-                *made.entry(format!("{} {}", entry.resource, entry.name)).or_default() += 1;
+            let is_in_bundle = entry.namespace == name || entry.namespace.is_empty() && entry.name.contains(name);
+            if is_ours && is_in_bundle && entry.code == 201 && entry.resource != "events" {
+                *created.entry(format!("{} {}", entry.resource, entry.name)).or_default() += 1;
             }
         }
-        ensure!(made.len() == objects && made.values().all(|count| *count == 1), "killed at {sprung:?}: made {made:?}");
-        Ok(sprung)
+        ensure!(
+            created.len() == objects && created.values().all(|count| *count == 1),
+            "killed at {triggered_at:?}: made {created:?}"
+        );
+        Ok(triggered_at)
     }
 
-    /// What the spoke says of itself, for whoever looks for the reason of a failure.
-    fn told(&self) -> String {
+    /// The spoke's log and `explain` output, for failure messages.
+    fn diagnostics(&self) -> String {
         let explained =
             self.site.spoke(&["explain"]).map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
         format!("{}\n{explained:?}", self.site.fleet.spoke_log("killed"))
     }
 
-    /// Whether everything is as it should be. What the guard holds, which counts what went within a day, is approved.
+    /// Whether the fleet has settled. Approves guard holds, which occur because the guard counts deletions over a day.
     fn is_settled(&self, status: &Json, commit: &str) -> bool {
         for name in ["main/one", "main/two"] {
             if bundle(status, "killed", name).is_some_and(|one| one["hold"]["kind"] == "guard") {
-                // It may have been let go meanwhile.
+                // The hold may have been released in the meantime.
                 let _ = self.site.fleet.drover(&["rollout", "approve", name, "--deletions", "--reason", "meant"]);
             }
         }
         is_settled(status, commit)
     }
 
-    fn check(&mut self, mark: usize) -> Result<()> {
+    fn check(&mut self, audit_offset: usize) -> Result<()> {
         let wanted = expected(self.round);
-        // What leaves Git goes after the report that all is Applied.
+        // Pruning happens after the spoke reports Applied.
         let mut objects = BTreeMap::new();
-        tests_tools::fleet::wait_for("what should be there, and nothing else", || {
+        tests_tools::fleet::wait_for("exactly the expected objects", || {
             objects = self.objects()?;
             Ok(objects.keys().eq(&wanted))
         })
@@ -262,54 +261,54 @@ impl Run {
             objects.iter().map(|(name, one)| (name.clone(), one["metadata"]["uid"].to_string())).collect();
         for (name, uid) in self.uids.iter().filter(|(name, _)| !name.starts_with("Job ")) {
             let now = uids.get(name);
-            ensure!(now.is_none_or(|now| now == uid), "{name} was made anew");
+            ensure!(now.is_none_or(|now| now == uid), "{name} was recreated");
         }
         let round = self.round.to_string();
         for (name, one) in &objects {
             let changes = ["changes", "moves"].iter().any(|part| name.contains(part));
-            ensure!(!changes || one["data"]["key"] == round.as_str(), "{name} is old: {one}");
+            ensure!(!changes || one["data"]["key"] == round.as_str(), "{name} is out of date: {one}");
             if name.contains("moves") {
                 let former = if self.round.is_multiple_of(2) { "drover/main/two" } else { "drover/main/one" };
                 ensure_no_manager(one, former).with_context(|| name.clone())?;
             }
         }
-        self.check_requests(mark, &uids)?;
+        self.check_requests(audit_offset, &uids)?;
         self.uids = uids;
         Ok(())
     }
 
-    /// Everything that the spoke made and deleted, it made and deleted once.
-    fn check_requests(&self, mark: usize, uids: &BTreeMap<String, String>) -> Result<()> {
-        let (mut made, mut deleted): (BTreeMap<String, usize>, BTreeSet<String>) = Default::default();
-        for entry in self.site.cluster.audit()?.iter().skip(mark) {
+    /// Checks that each object was created at most once and that only the expected objects were deleted.
+    fn check_requests(&self, audit_offset: usize, uids: &BTreeMap<String, String>) -> Result<()> {
+        let (mut created, mut deleted): (BTreeMap<String, usize>, BTreeSet<String>) = Default::default();
+        for entry in self.site.cluster.audit()?.iter().skip(audit_offset) {
             let is_ours = entry.user_agent.starts_with("drover-spoke/")
                 && entry.namespace != "drover-system"
                 && entry.resource != "events"
                 && !entry.uri.contains("dryRun");
             let name = format!("{} {}", entry.resource, entry.name);
             if is_ours && entry.code == 201 {
-                *made.entry(name).or_default() += 1;
+                *created.entry(name).or_default() += 1;
             } else if is_ours && entry.verb == "delete" && entry.code < 300 {
                 deleted.insert(name);
             }
         }
-        let twice: Vec<_> = made.iter().filter(|(_, count)| **count > 1).collect();
-        ensure!(twice.is_empty(), "made twice: {twice:?}");
-        let leaves = |kind: &str| {
+        let twice: Vec<_> = created.iter().filter(|(_, count)| **count > 1).collect();
+        ensure!(twice.is_empty(), "created twice: {twice:?}");
+        let removed = |kind: &str| {
             let all = self.uids.keys().filter(move |name| name.starts_with(kind) && !uids.contains_key(*name));
             all.filter_map(|name| Some(name.split_once(' ')?.1.to_owned())).collect::<Vec<_>>()
         };
         let mut wanted: BTreeSet<String> =
-            leaves("ConfigMap").into_iter().map(|name| format!("configmaps {name}")).collect();
+            removed("ConfigMap").into_iter().map(|name| format!("configmaps {name}")).collect();
         if !self.uids.is_empty() {
-            // A Job is made anew where its template changes.
+            // A Job is recreated when its template changes.
             wanted.extend(["jobs before".to_owned(), "jobs after".to_owned()]);
         }
         ensure!(deleted == wanted, "deleted {deleted:?}, wanted {wanted:?}");
         Ok(())
     }
 
-    /// All objects with an owner's mark, by kind and name.
+    /// All objects with an owner label, by kind and name.
     fn objects(&self) -> Result<BTreeMap<String, Json>> {
         let kinds = "configmaps,jobs,deployments,customresourcedefinitions,widgets";
         let args = ["get", kinds, "-A", "-l", "drover.dev/owner", "-o", "json", "--show-managed-fields"];
@@ -323,19 +322,19 @@ impl Run {
     }
 }
 
-fn number(variable: &str) -> Option<usize> {
+fn env_number(variable: &str) -> Option<usize> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// Carries changes out, each killed at the next write, until there is none any more.
-fn each_step(arrives: bool, mut change: impl FnMut(Moment) -> Result<Option<String>>) -> Result<()> {
+/// Repeats the change with ever later kill points, until the change completes without reaching one.
+fn each_step(arrives: bool, mut change: impl FnMut(KillPoint) -> Result<Option<String>>) -> Result<()> {
     // The two samples start at different writes, so together they cover more.
     let (first, stride) = tests_tools::quick_or_full((2 + 5 * usize::from(arrives), 13), (1, 1));
-    for write in (number("DROVER_FROM").unwrap_or(first)..).step_by(stride) {
-        let moment = Moment { write, arrives };
-        let begun = std::time::Instant::now();
-        let killed = change(moment).with_context(|| format!("{moment:?}"))?;
-        eprintln!("{moment:?}: {killed:?}, {:.1} s", begun.elapsed().as_secs_f64());
+    for write in (env_number("DROVER_FROM").unwrap_or(first)..).step_by(stride) {
+        let kill_point = KillPoint { write, arrives };
+        let started = std::time::Instant::now();
+        let killed = change(kill_point).with_context(|| format!("{kill_point:?}"))?;
+        eprintln!("{kill_point:?}: {killed:?}, {:.1} s", started.elapsed().as_secs_f64());
         if killed.is_none() {
             return Ok(());
         }
@@ -344,24 +343,24 @@ fn each_step(arrives: bool, mut change: impl FnMut(Moment) -> Result<Option<Stri
 }
 
 #[test]
-fn before_each_write_of_a_change() -> Result<()> {
+fn recovers_from_kill_before_each_write() -> Result<()> {
     let mut run = Run::start()?;
-    each_step(false, |moment| run.next(Some(moment)))
+    each_step(false, |kill_point| run.next(Some(kill_point)))
 }
 
 #[test]
-fn after_each_write_of_a_change() -> Result<()> {
+fn recovers_from_kill_after_each_write() -> Result<()> {
     let mut run = Run::start()?;
-    each_step(true, |moment| run.next(Some(moment)))
+    each_step(true, |kill_point| run.next(Some(kill_point)))
 }
 
-/// What makes everything has steps that no later change has.
+/// A first install has steps that later changes do not have.
 #[test]
-fn at_each_write_of_a_first_install() -> Result<()> {
+fn recovers_from_kill_during_first_install() -> Result<()> {
     let mut run = Run::start()?;
     for arrives in [false, true] {
-        let name = |moment: Moment| format!("fresh-{}-{}", moment.write, u8::from(arrives));
-        each_step(arrives, |moment| run.install(&name(moment), moment))?;
+        let name = |kill_point: KillPoint| format!("fresh-{}-{}", kill_point.write, u8::from(arrives));
+        each_step(arrives, |kill_point| run.install(&name(kill_point), kill_point))?;
     }
     Ok(())
 }

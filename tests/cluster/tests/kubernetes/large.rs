@@ -1,5 +1,5 @@
-//! Much at once on a real API server: large definitions, many namespaces, thousands of objects, and text of all
-//! scripts; and what no API server may ever see of it.
+//! Tests one large commit with big CRDs, many namespaces, thousands of objects and Unicode text. A defective bundle in
+//! the same commit must never reach the API server.
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -10,10 +10,9 @@ use tests_cluster::site::{Site, config_map};
 use tests_tools::audit::Entry;
 use tests_tools::{Options, fleet};
 
-/// For how long nothing is asked of an API server that a spoke is done with.
+/// The spoke counts as idle after this long without a request.
 const IDLE: Duration = Duration::from_secs(5);
 
-/// One commit brings all of it.
 #[test]
 fn a_large_commit_settles_and_then_the_spoke_is_idle() -> Result<()> {
     // Even the sample needs more than one page of a list.
@@ -32,23 +31,23 @@ fn a_large_commit_settles_and_then_the_spoke_is_idle() -> Result<()> {
     site.write("many/all.yaml", &manifests)?;
     site.bundle("defective", "  namespace: defective\n")?;
     site.write("defective/all.yaml", DEFECTIVE)?;
-    site.settle("much at once")?;
+    site.settle("a large commit")?;
 
-    definitions_are_whole(&site, sizes)?;
+    crds_are_complete(&site, sizes)?;
     texts_are_as_written(&site)?;
     ensure!(owned(&site, &["-A", "--field-selector=metadata.name=config"])? == namespaces);
     ensure!(owned(&site, &["-n", "many"])? == many);
-    what_is_defective_stays_away(&site)?;
+    defective_bundle_is_never_sent(&site)?;
     the_spoke_is_idle(&site)
 }
 
-/// How many ConfigMaps of bundles there are.
+/// Counts the ConfigMaps that have an owner label.
 fn owned(site: &Site, which: &[&str]) -> Result<usize> {
     let args = [&["get", "configmaps", "-l", "drover.dev/owner", "-o", "name"], which].concat();
     Ok(site.kubectl(&args)?.lines().count())
 }
 
-/// Words that hardly repeat, so that they stay large when they are compressed.
+/// Pseudo-random text that compresses poorly.
 fn description(seed: &mut u64, bytes: usize) -> String {
     let mut text = String::new();
     while text.len() < bytes {
@@ -58,7 +57,7 @@ fn description(seed: &mut u64, bytes: usize) -> String {
     text
 }
 
-/// Two definitions with many described fields, and an object of the first; their sizes in Git are the answer.
+/// Writes two large CRDs and a custom resource of the first. Returns the sizes of the CRD files.
 fn definitions(site: &Site) -> Result<[usize; 2]> {
     site.bundle("defined", "  namespace: defined\n")?;
     let mut seed = 1;
@@ -98,7 +97,7 @@ spec:
     Ok(sizes)
 }
 
-fn definitions_are_whole(site: &Site, sizes: [usize; 2]) -> Result<()> {
+fn crds_are_complete(site: &Site, sizes: [usize; 2]) -> Result<()> {
     for (at, size) in sizes.into_iter().enumerate() {
         let name = format!("things.large{at}.example.com");
         let live = site.kubectl(&["get", "customresourcedefinition", &name, "-o", "json"])?;
@@ -115,7 +114,7 @@ fn definitions_are_whole(site: &Site, sizes: [usize; 2]) -> Result<()> {
 
 const THING: &str = "/apis/large0.example.com/v1/namespaces/defined/things/one";
 
-/// Right to left and back, joined and combined characters, none of which may be normalised.
+/// Bidirectional text, joiners and combining characters, none of which may be normalised.
 const TEXTS: [&str; 6] = [
     "Grüße, Žluťoučký kůň, e\u{301} and \u{e9}",
     "שלום עולם \u{202b}ימין\u{202c} مرحبا بالعالم \u{200f}!",
@@ -125,7 +124,7 @@ const TEXTS: [&str; 6] = [
     "∀x ∈ ℝ: ⌈x⌉ = −⌊−x⌋ “quoted” ‘twice’ \u{fffd}",
 ];
 
-/// One that is in pieces wherever it is cut into chunks.
+/// Multi-byte text, so that chunk boundaries fall inside characters.
 fn long_text() -> String {
     "x".to_owned() + &"😀é".repeat(5_000)
 }
@@ -133,37 +132,37 @@ fn long_text() -> String {
 fn texts(site: &Site) -> Result<()> {
     site.bundle("texts", "  namespace: texts\n")?;
     let mut text = String::from("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: texts\n  annotations:\n");
-    for (at, one) in TEXTS.iter().enumerate() {
-        writeln!(text, "    example.com/text{at}: '{one}'")?;
+    for (at, item) in TEXTS.iter().enumerate() {
+        writeln!(text, "    example.com/text{at}: '{item}'")?;
     }
     writeln!(
         text,
         "data:\n  long: {}\n  escaped: \"\\ufeff\\U0001F600\\u0001\\t\"\n  folded: \"a \\u2028 b \\u2029 c\\x85d\\x7f\\uffff\"",
         long_text()
     )?;
-    for (at, one) in TEXTS.iter().enumerate() {
-        writeln!(text, "  text{at}: |\n    {one}\n    {one}")?;
+    for (at, item) in TEXTS.iter().enumerate() {
+        writeln!(text, "  text{at}: |\n    {item}\n    {item}")?;
     }
     site.write("texts/größe-日本.yaml", &text)
 }
 
 fn texts_are_as_written(site: &Site) -> Result<()> {
     let found = site.object("configmap", "texts", "texts")?;
-    for (at, one) in TEXTS.iter().enumerate() {
+    for (at, item) in TEXTS.iter().enumerate() {
         let annotation = &found["metadata"]["annotations"][format!("example.com/text{at}")];
-        ensure!(annotation == one, "{one:?}: {annotation}");
+        ensure!(annotation == item, "{item:?}: {annotation}");
         let value = &found["data"][format!("text{at}")];
-        ensure!(*value == format!("{one}\n{one}\n"), "{one:?}: {value}");
+        ensure!(*value == format!("{item}\n{item}\n"), "{item:?}: {value}");
     }
     ensure!(found["data"]["long"] == long_text());
     ensure!(found["data"]["escaped"] == "\u{feff}\u{1f600}\u{1}\t", "{:?}", found["data"]["escaped"]);
-    // JSON has these as they are; read as YAML they would end lines.
+    // JSON leaves these characters unescaped, and a YAML parser would treat them as line breaks.
     let folded = &found["data"]["folded"];
     ensure!(folded == "a \u{2028} b \u{2029} c\u{85}d\u{7f}\u{ffff}", "{folded:?}");
     Ok(())
 }
 
-/// The API server takes such a list once, and refuses to merge it ever after.
+/// The API server accepts duplicate list keys on creation, but then rejects every merge.
 const DEFECTIVE: &str = r#"apiVersion: apps/v1
 kind: Deployment
 metadata: {name: defective}
@@ -181,21 +180,22 @@ spec:
         - {name: SAME, value: "2"}
 "#;
 
-/// What a spoke asked, but for its watches and its Lease.
-fn asked(site: &Site) -> Result<Vec<Entry>> {
-    let is_one =
-        |one: &Entry| one.user_agent.starts_with("drover-spoke/") && one.verb != "watch" && one.resource != "leases";
-    Ok(site.cluster.audit()?.into_iter().filter(is_one).collect())
+/// The spoke's requests, except for watches and Lease requests.
+fn spoke_requests(site: &Site) -> Result<Vec<Entry>> {
+    let is_match = |item: &Entry| {
+        item.user_agent.starts_with("drover-spoke/") && item.verb != "watch" && item.resource != "leases"
+    };
+    Ok(site.cluster.audit()?.into_iter().filter(is_match).collect())
 }
 
-fn what_is_defective_stays_away(site: &Site) -> Result<()> {
+fn defective_bundle_is_never_sent(site: &Site) -> Result<()> {
     let defects = site.fleet.status()?["sources"][0]["defects"].clone();
     let defect = &defects[0];
     ensure!(defects.as_array().is_some_and(|all| all.len() == 1), "{defects}");
     ensure!(defect["file"] == "defective/all.yaml" && defect["line"] == 15, "{defect}");
     let words = defect["message"].as_str().unwrap_or_default();
     ensure!(words.contains("env has name SAME twice, first in line 13"), "{defect}");
-    let seen: Vec<_> = asked(site)?.into_iter().filter(|one| one.uri.contains("defective")).collect();
+    let seen: Vec<_> = spoke_requests(site)?.into_iter().filter(|item| item.uri.contains("defective")).collect();
     ensure!(seen.is_empty(), "{seen:#?}");
     Ok(())
 }
@@ -203,7 +203,7 @@ fn what_is_defective_stays_away(site: &Site) -> Result<()> {
 fn the_spoke_is_idle(site: &Site) -> Result<()> {
     let (mut count, mut since) = (0, Instant::now());
     fleet::wait_for("the spoke to be idle", || {
-        let now = asked(site)?.len();
+        let now = spoke_requests(site)?.len();
         if now != count {
             (count, since) = (now, Instant::now());
         }

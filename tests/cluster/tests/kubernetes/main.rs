@@ -1,11 +1,11 @@
-//! What must hold with real API servers, and with the programs as people run them. One program has all of it, so that tests
-//! which wait for a cluster run beside each other.
+//! End-to-end tests with real API servers and the Drover binaries. They share one test binary so that tests waiting for
+//! a cluster run in parallel.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::print_stderr,
-    reason = "a test fails by panicking, and a long one says how far it came"
+    reason = "tests fail by panicking, and long tests print their progress"
 )]
 
 mod admission;

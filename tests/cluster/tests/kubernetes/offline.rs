@@ -1,5 +1,5 @@
-//! A cluster that is months without its hub: it is kept as it was, and catches up when the hub is back,
-//! though its certificate ended long ago.
+//! Tests a cluster that is disconnected for months. The spoke keeps correcting drift, and catches up when the hub
+//! returns even though its certificate has expired.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
@@ -18,8 +18,8 @@ use tests_tools::{Options, fleet};
 /// Five months.
 const AWAY_SECS: u64 = 150 * 24 * 3600;
 
-/// Gives the spoke, which must not run, the certificate that it would have if the hub had signed its last one
-/// before it went away: no clock need be changed.
+/// Replaces the spoke's certificate with one that expired `AWAY_SECS` ago, so that no clock has to be changed. The
+/// spoke must be stopped.
 fn age_certificate(site: &Site) -> Result<String> {
     let hub = Dir::new(site.fleet.hub_dir());
     let identity = Identity::load(&hub, &SealingKey::load(&hub.sealing_key())?)?;
@@ -37,21 +37,21 @@ fn age_certificate(site: &Site) -> Result<String> {
 
 fn enrolment(site: &Site) -> Result<Json> {
     let file = site.fleet.spoke_dir(site.name()).join("enrolment.json");
-    serde_json::from_slice(&std::fs::read(file)?).context("the enrolment is no JSON")
+    serde_json::from_slice(&std::fs::read(file)?).context("enrolment.json is not valid JSON")
 }
 
-/// Somebody removes one object and edits another.
-fn is_put_right(site: &Site) -> Result<()> {
+/// Deletes one object, edits another, and waits until both are restored.
+fn check_drift_correction(site: &Site) -> Result<()> {
     site.kubectl(&["delete", "configmap", "stays0", "-n", "web"])?;
     site.kubectl(&["patch", "configmap", "stays1", "-n", "web", "-p", r#"{"data":{"key":"theirs"}}"#])?;
-    site.wait_object("it is made again", ("configmap", "stays0", "web"), |found| found.is_some())?;
-    site.wait_object("it is put right", ("configmap", "stays1", "web"), |found| {
-        found.is_some_and(|one| one["data"]["key"] == "1")
+    site.wait_object("the object is recreated", ("configmap", "stays0", "web"), |found| found.is_some())?;
+    site.wait_object("drift is corrected", ("configmap", "stays1", "web"), |found| {
+        found.is_some_and(|item| item["data"]["key"] == "1")
     })
 }
 
 #[test]
-fn after_months_without_a_hub_a_cluster_hears_what_changed_and_nothing_is_applied_anew() -> Result<()> {
+fn spoke_catches_up_after_months_offline_without_reapplying() -> Result<()> {
     let mut site = Site::joined(Options::bare("offline"))?;
     site.bundle("web", "  namespace: web\n")?;
     let stays: String = (0..10).map(|at| config_map(&format!("stays{at}"), "1")).collect();
@@ -60,35 +60,38 @@ fn after_months_without_a_hub_a_cluster_hears_what_changed_and_nothing_is_applie
     site.write("web/goes.yaml", &config_map("goes", "1"))?;
     site.bundle("beside", "  namespace: beside\n")?;
     site.write("beside/all.yaml", &config_map("beside", "1"))?;
-    site.settle("before the hub goes")?;
+    site.settle("before the hub stops")?;
 
     site.fleet.kill_hub();
     site.wait_spoke_says("NOT REACHED")?;
-    is_put_right(&site)?;
+    check_drift_correction(&site)?;
     site.fleet.kill_spoke("offline");
     let old = age_certificate(&site)?;
     site.start_spoke()?;
-    is_put_right(&site)?;
+    check_drift_correction(&site)?;
     ensure!(enrolment(&site)?["certificates"] == old.as_str());
 
     site.write("web/changes.yaml", &config_map("changes", "2"))?;
     site.write("web/comes.yaml", &config_map("comes", "1"))?;
     site.remove("web/goes.yaml")?;
-    let commit = site.fleet.repo.commit("what happened meanwhile")?;
-    let mark = site.cluster.audit()?.len();
+    let commit = site.fleet.repo.commit("changes while offline")?;
+    let audit_offset = site.cluster.audit()?.len();
     site.fleet.start_hub()?;
     site.fleet.wait_settled(&commit).with_context(|| site.fleet.spoke_log("offline"))?;
-    fleet::wait_for("what Git dropped goes", || Ok(site.get("configmap", "goes", "web")?.is_none()))?;
+    fleet::wait_for("objects removed from Git are pruned", || Ok(site.get("configmap", "goes", "web")?.is_none()))?;
     ensure!(site.object("configmap", "changes", "web")?["data"]["key"] == "2");
 
-    ensure!(enrolment(&site)?["certificates"] != old.as_str(), "it came back without a new certificate");
+    ensure!(
+        enrolment(&site)?["certificates"] != old.as_str(),
+        "the spoke reconnected without renewing its certificate"
+    );
     let audit = site.cluster.audit()?;
-    let writes = audit.iter().skip(mark).filter(|one| {
-        let is_write = ["create", "update", "patch", "delete"].contains(&one.verb.as_str());
-        is_write && one.user_agent.starts_with("drover-spoke/") && ["web", "beside"].contains(&one.namespace.as_str())
+    let writes = audit.iter().skip(audit_offset).filter(|item| {
+        let is_write = ["create", "update", "patch", "delete"].contains(&item.verb.as_str());
+        is_write && item.user_agent.starts_with("drover-spoke/") && ["web", "beside"].contains(&item.namespace.as_str())
     });
     let written: BTreeSet<&str> =
-        writes.filter(|one| one.resource == "configmaps").map(|one| one.name.as_str()).collect();
+        writes.filter(|item| item.resource == "configmaps").map(|item| item.name.as_str()).collect();
     ensure!(written == BTreeSet::from(["changes", "comes", "goes"]), "{written:?}");
     Ok(())
 }

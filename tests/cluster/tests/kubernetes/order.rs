@@ -1,5 +1,4 @@
-//! In which order a real API server gets what a bundle wants, and loses it again; and what waits for
-//! another bundle.
+//! Tests apply and deletion order, hook order and bundle dependencies against a real API server.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,19 +10,19 @@ use tests_cluster::site::{Site, config_map};
 use tests_tools::audit::Entry;
 use tests_tools::{Options, fleet};
 
-/// One cluster serves all: each case has bundles of its own.
+/// The cases share one cluster and use separate bundles.
 #[test]
-fn what_comes_first_is_there_before_the_rest_and_goes_after_it() -> Result<()> {
+fn applies_in_order_and_deletes_in_reverse() -> Result<()> {
     let mut site = Site::joined(Options::full("order"))?;
-    stages_come_in_order(&site)?;
-    they_go_in_reverse_and_a_finalizer_is_waited_for(&site)?;
+    stages_are_applied_in_order(&site)?;
+    deletes_in_reverse_and_waits_for_finalizer(&site)?;
     a_bundle_waits_for_another(&site)?;
     a_definition_must_be_established(&site)?;
-    helm_s_hooks_run_around_each_content_once(&mut site)?;
+    helm_hooks_run_once_per_version(&mut site)?;
     an_api_service_must_be_available(&site)
 }
 
-/// One object of each stage, the last ones first. What Kubernetes would ask the webhook about does not exist.
+/// One object per stage, in reverse order. The webhook matches a resource that does not exist.
 const STAGED: &str = r#"
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
@@ -84,7 +83,7 @@ kind: Namespace
 metadata: {name: staged}
 "#;
 
-/// The objects of [`STAGED`] as they must come.
+/// The objects of [`STAGED`] in the expected apply order.
 const COMING: [&str; 9] = [
     "namespaces staged",
     "customresourcedefinitions widgets.example.com",
@@ -97,26 +96,26 @@ const COMING: [&str; 9] = [
     "validatingwebhookconfigurations staged",
 ];
 
-/// What the spoke did to objects of bundles since a mark, each as resource and name.
-fn done(site: &Site, mark: usize, is_it: impl Fn(&Entry) -> bool) -> Result<Vec<String>> {
-    let is_ours = |one: &&Entry| {
-        let is_kept_for_itself = one.namespace == "drover-system" || one.resource == "events";
-        one.user_agent.starts_with("drover-spoke/") && !is_kept_for_itself && !one.uri.contains("dryRun=All")
+/// The spoke's matching requests for bundle objects after `audit_offset` in the audit log, as `resource name`.
+fn requests_since(site: &Site, audit_offset: usize, predicate: impl Fn(&Entry) -> bool) -> Result<Vec<String>> {
+    let is_ours = |item: &&Entry| {
+        let is_spoke_state = item.namespace == "drover-system" || item.resource == "events";
+        item.user_agent.starts_with("drover-spoke/") && !is_spoke_state && !item.uri.contains("dryRun=All")
     };
     let audit = site.cluster.audit()?;
-    let ours = audit.iter().skip(mark).filter(is_ours).filter(|one| is_it(one));
-    Ok(ours.map(|one| format!("{} {}", one.resource, one.name)).collect())
+    let ours = audit.iter().skip(audit_offset).filter(is_ours).filter(|item| predicate(item));
+    Ok(ours.map(|item| format!("{} {}", item.resource, item.name)).collect())
 }
 
-fn is_made(one: &Entry) -> bool {
-    one.code == 201
+fn is_created(item: &Entry) -> bool {
+    item.code == 201
 }
 
-fn is_deleted(one: &Entry) -> bool {
-    one.verb == "delete" && one.code == 200
+fn is_deleted(item: &Entry) -> bool {
+    item.verb == "delete" && item.code == 200
 }
 
-/// Pods are taken by no node until `uncordon`.
+/// Prevents pod scheduling until `uncordon`.
 fn cordon(site: &Site) -> Result<()> {
     site.kubectl(&["cordon", "node-1"]).map(drop)
 }
@@ -125,63 +124,63 @@ fn uncordon(site: &Site) -> Result<()> {
     site.kubectl(&["uncordon", "node-1"]).map(drop)
 }
 
-fn stages_come_in_order(site: &Site) -> Result<()> {
-    let mark = site.cluster.audit()?.len();
+fn stages_are_applied_in_order(site: &Site) -> Result<()> {
+    let audit_offset = site.cluster.audit()?.len();
     cordon(site)?;
     site.bundle("staged", "  namespace: staged\n")?;
     site.write("staged/all.yaml", STAGED)?;
     let commit = site.fleet.repo.commit("an object of each stage")?;
 
-    // Its kind alone lets the Widget come as soon as the Deployment is there. A number asks for its health.
-    fleet::wait_for("the Widget to come", || Ok(done(site, mark, is_made)?.len() >= 6))?;
+    // Ordering by kind only waits until the Deployment exists. An explicit order number also waits for its health.
+    fleet::wait_for("the Widget to be created", || Ok(requests_since(site, audit_offset, is_created)?.len() >= 6))?;
     site.wait_explained("main/staged", &["Deployment.apps staged/hook", "0 of 1 replicas"])?;
-    ensure!(done(site, mark, is_made)? == COMING[..6], "{:?}", done(site, mark, is_made)?);
+    ensure!(requests_since(site, audit_offset, is_created)? == COMING[..6], "{:?}", requests_since(site, audit_offset, is_created)?);
     uncordon(site)?;
 
-    // Nobody answers for the webhook yet: the Service has no pod.
+    // The webhook's Service has no endpoint yet.
     site.wait_explained("main/staged", &["waits for an endpoint of Service staged/hook"])?;
-    ensure!(done(site, mark, is_made)? == COMING[..8], "{:?}", done(site, mark, is_made)?);
+    ensure!(requests_since(site, audit_offset, is_created)? == COMING[..8], "{:?}", requests_since(site, audit_offset, is_created)?);
     site.kubectl(&["label", "pods", "-n", "staged", "-l", "app=hook", "answers=yes"])?;
     site.fleet.wait_settled(&commit).with_context(|| site.fleet.spoke_log(site.name()))?;
-    ensure!(done(site, mark, is_made)? == COMING, "{:?}", done(site, mark, is_made)?);
+    ensure!(requests_since(site, audit_offset, is_created)? == COMING, "{:?}", requests_since(site, audit_offset, is_created)?);
     Ok(())
 }
 
-/// The finalizer is on what goes first.
-fn they_go_in_reverse_and_a_finalizer_is_waited_for(site: &Site) -> Result<()> {
+/// The finalizer is on the object that is deleted first.
+fn deletes_in_reverse_and_waits_for_finalizer(site: &Site) -> Result<()> {
     let finalizer = r#"{"metadata":{"finalizers":["example.com/waits"]}}"#;
     let webhook = "validatingwebhookconfiguration";
     site.kubectl(&["patch", webhook, "staged", "--type=merge", "-p", finalizer])?;
-    let mark = site.cluster.audit()?.len();
+    let audit_offset = site.cluster.audit()?.len();
     site.remove("staged")?;
-    site.fleet.repo.commit("nothing of it")?;
-    site.fleet.wait("the guard asks", |status| {
-        fleet::bundle(status, site.name(), "main/staged").is_some_and(|one| one["hold"]["kind"] == "guard")
+    site.fleet.repo.commit("remove the bundle")?;
+    site.fleet.wait("the guard holds the deletion", |status| {
+        fleet::bundle(status, site.name(), "main/staged").is_some_and(|item| item["hold"]["kind"] == "guard")
     })?;
     site.fleet.drover(&["rollout", "approve", "main/staged", "--deletions", "--reason", "meant"])?;
     site.wait_explained("main/staged", &["waits for finalizer example.com/waits"])?;
 
-    // Another bundle comes meanwhile; of this one nothing else goes.
+    // Another bundle is applied in the meantime, but nothing more of this one is deleted.
     site.bundle("beside", "  namespace: beside\n")?;
     site.write("beside/all.yaml", &config_map("beside", "1"))?;
     site.fleet.repo.commit("another bundle")?;
-    site.wait_object("it is there", ("configmap", "beside", "beside"), |found| found.is_some())?;
+    site.wait_object("the other bundle is applied", ("configmap", "beside", "beside"), |found| found.is_some())?;
     site.wait_sync("main/beside", "Applied")?;
-    let gone = done(site, mark, is_deleted)?;
-    ensure!(gone == COMING[8..], "{gone:?}");
+    let deleted = requests_since(site, audit_offset, is_deleted)?;
+    ensure!(deleted == COMING[8..], "{deleted:?}");
     let live = site.object(webhook, "staged", "")?;
     ensure!(live["metadata"]["finalizers"][0] == "example.com/waits", "{live}");
 
     site.kubectl(&["patch", webhook, "staged", "--type=merge", "-p", r#"{"metadata":{"finalizers":null}}"#])?;
-    site.fleet.wait("all of it is gone", |status| fleet::bundle(status, site.name(), "main/staged").is_none())?;
-    let gone = done(site, mark, is_deleted)?;
-    ensure!(gone.iter().rev().eq(COMING.iter()), "{gone:?}");
-    let written = done(site, mark, |one| one.verb == "patch" && one.namespace != "beside")?;
+    site.fleet.wait("the bundle is removed", |status| fleet::bundle(status, site.name(), "main/staged").is_none())?;
+    let deleted = requests_since(site, audit_offset, is_deleted)?;
+    ensure!(deleted.iter().rev().eq(COMING.iter()), "{deleted:?}");
+    let written = requests_since(site, audit_offset, |item| item.verb == "patch" && item.namespace != "beside")?;
     ensure!(written.is_empty(), "{written:?}");
     Ok(())
 }
 
-/// Three bundles that wait for `base`, one for each word.
+/// Three bundles that depend on `base`, one per `until` value.
 fn dependants(site: &Site, value: &str) -> Result<()> {
     for until in ["installed", "healthy", "current"] {
         let spec = format!("  namespace: {until}\n  dependsOn: [{{bundle: base, until: {until}}}]\n");
@@ -208,11 +207,11 @@ spec:
     site.write("base/all.yaml", &deployment)
 }
 
-/// What the dependants have: `installed`, `healthy`, `current`.
+/// The live values of the dependants `installed`, `healthy` and `current`.
 fn values(site: &Site) -> Result<[Option<String>; 3]> {
     let value = |namespace| -> Result<Option<String>> {
         let found = site.get("configmap", "config", namespace)?;
-        Ok(found.and_then(|one| one["data"]["key"].as_str().map(str::to_owned)))
+        Ok(found.and_then(|item| item["data"]["key"].as_str().map(str::to_owned)))
     };
     Ok([value("installed")?, value("healthy")?, value("current")?])
 }
@@ -225,8 +224,8 @@ fn ensure_values(site: &Site, expected: [&str; 3]) -> Result<()> {
 
 fn a_bundle_waits_for_another(site: &Site) -> Result<()> {
     let waits = |until: &str| {
-        let words = format!("waits for bundle main/base ({until})");
-        site.wait_explained(&format!("main/{until}"), &[&words]).map(drop)
+        let message = format!("waits for bundle main/base ({until})");
+        site.wait_explained(&format!("main/{until}"), &[&message]).map(drop)
     };
     cordon(site)?;
     base(site, 1)?;
@@ -240,38 +239,40 @@ fn a_bundle_waits_for_another(site: &Site) -> Result<()> {
     site.fleet.wait_settled(&commit)?;
     ensure_values(site, ["1", "1", "1"])?;
 
-    // Healthy once is enough for `installed`.
+    // `installed` only requires that the dependency was Healthy once.
     cordon(site)?;
     base(site, 2)?;
-    site.fleet.repo.commit("base is Healthy no more")?;
-    site.fleet.wait("base is on its way", |status| {
-        fleet::bundle(status, site.name(), "main/base").is_some_and(|one| one["health"] == "Progressing")
+    site.fleet.repo.commit("make base unhealthy")?;
+    site.fleet.wait("base is Progressing", |status| {
+        fleet::bundle(status, site.name(), "main/base").is_some_and(|item| item["health"] == "Progressing")
     })?;
     dependants(site, "2")?;
-    let commit = site.fleet.repo.commit("and all have something new")?;
+    let commit = site.fleet.repo.commit("update all dependants")?;
     ["healthy", "current"].into_iter().try_for_each(waits)?;
     site.wait_sync("main/installed", "Applied")?;
-    site.wait_object("the first goes on", ("configmap", "config", "installed"), |one| {
-        one.unwrap()["data"]["key"] == "2"
+    site.wait_object("the `installed` dependant is updated", ("configmap", "config", "installed"), |item| {
+        item.unwrap()["data"]["key"] == "2"
     })?;
     ensure_values(site, ["2", "1", "1"])?;
     uncordon(site)?;
     site.fleet.wait_settled(&commit)?;
 
-    // What runs is Healthy, and it is not what Git has.
+    // `base` is Healthy but not at the latest commit.
     site.spoke(&["suspend", "base", "--for", "10m", "--reason", "a test"])?;
     base(site, 3)?;
     dependants(site, "3")?;
-    let commit = site.fleet.repo.commit("base keeps what it has")?;
+    let commit = site.fleet.repo.commit("update the suspended base")?;
     waits("current")?;
-    site.wait_object("the others go on", ("configmap", "config", "healthy"), |one| one.unwrap()["data"]["key"] == "3")?;
+    site.wait_object("the `healthy` dependant is updated", ("configmap", "config", "healthy"), |item| {
+        item.unwrap()["data"]["key"] == "3"
+    })?;
     ensure!(values(site)?[2].as_deref() == Some("2"), "{:?}", values(site)?);
     site.spoke(&["resume", "base"])?;
     site.fleet.wait_settled(&commit)?;
     ensure_values(site, ["3", "3", "3"])
 }
 
-/// Another definition has its short name, so that the API server does not establish it.
+/// Another CRD uses the same short name, so the API server does not establish this one.
 fn a_definition_must_be_established(site: &Site) -> Result<()> {
     let definition = |kind: &str| {
         let named = super::killed::DEFINITION.replace("singular: widget", "shortNames: [gg]");
@@ -279,24 +280,24 @@ fn a_definition_must_be_established(site: &Site) -> Result<()> {
     };
     site.cluster.kubectl_text(["create", "-f", "-"], &definition("Gizmo"))?;
     site.kubectl(&["wait", "--for=condition=Established", "crd/gizmos.example.com"])?;
-    let mark = site.cluster.audit()?.len();
+    let audit_offset = site.cluster.audit()?.len();
     site.bundle("defined", "  namespace: default\n")?;
     let gadget = "apiVersion: example.com/v1\nkind: Gadget\nmetadata: {name: one}\n";
     site.write("defined/all.yaml", &(definition("Gadget") + &config_map("after", "1") + gadget))?;
     let commit = site.fleet.repo.commit("a definition whose short name is taken")?;
     site.wait_explained("main/defined", &["gadgets.example.com", "is already in use"])?;
-    let coming = ["customresourcedefinitions gadgets.example.com", "configmaps after", "gadgets one"];
-    ensure!(done(site, mark, is_made)? == coming[..1], "{:?}", done(site, mark, is_made)?);
+    let expected = ["customresourcedefinitions gadgets.example.com", "configmaps after", "gadgets one"];
+    ensure!(requests_since(site, audit_offset, is_created)? == expected[..1], "{:?}", requests_since(site, audit_offset, is_created)?);
     site.kubectl(&["delete", "crd", "gizmos.example.com"])?;
     site.fleet.wait_settled(&commit).with_context(|| site.fleet.spoke_log(site.name()))?;
-    ensure!(done(site, mark, is_made)? == coming, "{:?}", done(site, mark, is_made)?);
+    ensure!(requests_since(site, audit_offset, is_created)? == expected, "{:?}", requests_since(site, audit_offset, is_created)?);
     Ok(())
 }
 
-/// Hooks as charts have them, with names that would sort otherwise, around a workload that waits for a node of its version.
+/// Helm hooks whose names sort differently from their run order, and a workload that needs a per-version node label.
 fn hooked(version: u32) -> String {
     let pod = "containers: [{name: run, image: registry.example/run}]";
-    let job = |(name, when, weight, goes)| {
+    let job = |(name, when, weight, delete_policy)| {
         format!(
             "apiVersion: batch/v1
 kind: Job
@@ -305,7 +306,7 @@ metadata:
   annotations:
     helm.sh/hook: {when}-install,{when}-upgrade
     helm.sh/hook-weight: '{weight}'
-    helm.sh/hook-delete-policy: {goes}
+    helm.sh/hook-delete-policy: {delete_policy}
 spec: {{template: {{spec: {{restartPolicy: Never, {pod}}}}}}}
 ---
 "
@@ -328,36 +329,40 @@ spec:
         )
 }
 
-fn helm_s_hooks_run_around_each_content_once(site: &mut Site) -> Result<()> {
-    let coming = ["jobs save", "jobs migrate", "deployments web", "jobs announce"];
-    let is_written = |one: &Entry| one.verb == "patch" && one.code < 300 && one.namespace == "hooked";
+fn helm_hooks_run_once_per_version(site: &mut Site) -> Result<()> {
+    let expected = ["jobs save", "jobs migrate", "deployments web", "jobs announce"];
+    let is_written = |item: &Entry| item.verb == "patch" && item.code < 300 && item.namespace == "hooked";
     site.bundle("hooked", "  namespace: hooked\n")?;
     for version in [1, 2] {
-        let mark = site.cluster.audit()?.len();
+        let audit_offset = site.cluster.audit()?.len();
         site.write("hooked/all.yaml", &hooked(version))?;
         let commit = site.fleet.repo.commit("hooks around a workload")?;
-        fleet::wait_for("the workload to come", || Ok(done(site, mark, is_written)?.len() >= 3))?;
+        fleet::wait_for("the workload to be applied", || Ok(requests_since(site, audit_offset, is_written)?.len() >= 3))?;
         site.wait_explained("main/hooked", &["Deployment.apps hooked/web"])?;
-        ensure!(done(site, mark, is_written)? == coming[..3], "{:?}", done(site, mark, is_written)?);
+        ensure!(requests_since(site, audit_offset, is_written)? == expected[..3], "{:?}", requests_since(site, audit_offset, is_written)?);
         site.kubectl(&["label", "node", "node-1", &format!("runs-{version}=web")])?;
         site.fleet.wait_settled(&commit).with_context(|| site.fleet.spoke_log(site.name()))?;
         let jobs = ["get", "jobs", "-n", "hooked", "-o", "name"];
-        fleet::wait_for("hooks to go that ask to", || Ok(site.kubectl(&jobs)?.trim() == "job.batch/migrate"))?;
+        fleet::wait_for("hooks with a delete policy to be deleted", || {
+            Ok(site.kubectl(&jobs)?.trim() == "job.batch/migrate")
+        })?;
 
-        // That those ran is known without them.
+        // The spoke must remember that the deleted hooks have run.
         site.kill_spoke()?;
         site.start_spoke()?;
-        // By its own account: the hub may still show what the process before it said.
-        fleet::wait_for("the new process to be done with it", || {
-            let said = String::from_utf8(site.spoke(&["status"])?.stdout)?;
-            Ok(said.lines().any(|line| line.split_whitespace().take(3).eq(["main/hooked", "Applied", "Healthy"])))
+        // Query the spoke directly: the hub may still show the previous process's report.
+        fleet::wait_for("the restarted spoke to report Applied and Healthy", || {
+            let output_text = String::from_utf8(site.spoke(&["status"])?.stdout)?;
+            Ok(output_text
+                .lines()
+                .any(|line| line.split_whitespace().take(3).eq(["main/hooked", "Applied", "Healthy"])))
         })?;
-        ensure!(done(site, mark, is_written)? == coming, "{:?}", done(site, mark, is_written)?);
+        ensure!(requests_since(site, audit_offset, is_written)? == expected, "{:?}", requests_since(site, audit_offset, is_written)?);
     }
     Ok(())
 }
 
-/// The API server itself finds out whether the other one answers, which has one more group and no kinds.
+/// The API server itself probes the aggregated server, which serves one group with no kinds.
 fn an_api_service_must_be_available(site: &Site) -> Result<()> {
     let is_ready = Arc::<AtomicBool>::default();
     let ready = is_ready.clone();
@@ -391,11 +396,11 @@ spec: {{type: ExternalName, externalName: 127.0.0.1}}
     );
     site.bundle("aggregated", "  namespace: aggregated\n")?;
     site.write("aggregated/all.yaml", &manifests)?;
-    let commit = site.fleet.repo.commit("a server of one more group")?;
+    let commit = site.fleet.repo.commit("add an aggregated API server")?;
     site.wait_explained("main/aggregated", &["APIService.apiregistration.k8s.io v1.more.example.com", "503"])?;
-    ensure!(site.get("lease", "after", "aggregated")?.is_none(), "it did not wait");
+    ensure!(site.get("lease", "after", "aggregated")?.is_none(), "the next stage did not wait for the APIService");
     is_ready.store(true, Ordering::Relaxed);
-    // It asks ever more slowly, and at once when the Service changes.
+    // The API server's probes back off, but a change to the Service triggers one immediately.
     site.kubectl(&["annotate", "service", "more", "-n", "aggregated", "example.com/changed=yes"])?;
     site.fleet.wait_settled(&commit).with_context(|| site.fleet.spoke_log(site.name()))?;
     site.object("lease", "after", "aggregated").map(drop)

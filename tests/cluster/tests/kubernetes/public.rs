@@ -1,6 +1,5 @@
-//! A repository laid out as the well-known public ones are: a Kustomize base with overlays, an umbrella chart, an
-//! operator's chart with hooks and definitions, a monitoring stack of plain manifests with definitions and
-//! dashboards. Declarations lie beside them, and none of their own files is changed.
+//! Tests a repository laid out like popular public ones: Kustomize overlays, an umbrella chart, an operator chart with
+//! hooks and CRDs, and a plain-manifest monitoring stack. Drover declarations are added without changing those files.
 
 use std::path::Path;
 
@@ -57,9 +56,9 @@ metadata: {name: monitoring}
 spec: {path: monitoring, namespace: monitoring, targets: [{selector: {}}]}
 "#;
 
-fn get(cluster: &Cluster, namespace: &str, what: &str, path: &str) -> Result<String> {
+fn get(cluster: &Cluster, namespace: &str, description: &str, path: &str) -> Result<String> {
     let path = format!("jsonpath={{{path}}}");
-    cluster.kubectl_text(["-n", namespace, "get", what, "-o", &path], "")
+    cluster.kubectl_text(["-n", namespace, "get", description, "-o", &path], "")
 }
 
 #[test]
@@ -77,27 +76,30 @@ fn a_repository_laid_out_like_public_examples_settles() -> Result<()> {
         fleet.join(name, Where::Kube(cluster.kubeconfig()))?;
         clusters.push(cluster);
     }
-    fleet.wait("both spokes are there", |status| {
-        status["clusters"].as_array().is_some_and(|all| all.iter().all(|one| one["connected"] == true))
+    fleet.wait("both spokes are connected", |status| {
+        status["clusters"].as_array().is_some_and(|all| all.iter().all(|item| item["connected"] == true))
     })?;
     let status = fleet.wait_settled(&commit).with_context(|| fleet.hub_log())?;
     let (eu, us) = (&clusters[0], &clusters[1]);
 
-    // What Kustomize's generator computed differs by an early variable, name and all.
+    // A variable substituted before rendering changes the ConfigMap that Kustomize generates, including its name.
     let settings = |cluster: &Cluster| get(cluster, "production", "configmap", ".items[*].data.message");
     ensure!(settings(eu)?.contains("hallo") && settings(us)?.contains("hello"), "{} {}", settings(eu)?, settings(us)?);
-    ensure!(get(eu, "production", "deployment/prod-podinfo-v2", ".spec.replicas")? == "4", "the overlay counts");
-    // One release of the chart in two forms.
-    ensure!(get(us, "shop", "deployment", ".items[*].spec.replicas")?.contains('3'), "the override counts");
+    ensure!(
+        get(eu, "production", "deployment/prod-podinfo-v2", ".spec.replicas")? == "4",
+        "the overlay was not applied"
+    );
+    // One release of the chart has two variants.
+    ensure!(get(us, "shop", "deployment", ".items[*].spec.replicas")?.contains('3'), "the override was not applied");
     let variants: Vec<&Json> = CLUSTERS
         .iter()
         .filter_map(|name| tests_tools::fleet::bundle(&status, name, "main/shop").map(|bundle| &bundle["variant"]))
         .collect();
     ensure!(variants.len() == 2 && variants[0] != variants[1], "{variants:?}");
-    // Hooks ran before and after; what belongs to deletion is not there.
-    ensure!(get(eu, "certs", "job/certs-check", ".status.succeeded")? == "1", "the hook after the rest ran");
-    ensure!(!get(eu, "certs", "job", ".items[*].metadata.name")?.contains("cleanup"), "no hook of deletion");
-    ensure!(get(eu, "", "crd", ".items[*].metadata.name")?.contains("certificates"), "definitions of the chart");
+    // Install hooks have run; delete hooks have not.
+    ensure!(get(eu, "certs", "job/certs-check", ".status.succeeded")? == "1", "the post-install hook did not run");
+    ensure!(!get(eu, "certs", "job", ".items[*].metadata.name")?.contains("cleanup"), "a delete hook was applied");
+    ensure!(get(eu, "", "crd", ".items[*].metadata.name")?.contains("certificates"), "the chart's CRDs are missing");
 
     // An upgrade recreates the upgrade hooks and leaves the install hook alone.
     let account = get(eu, "certs", "serviceaccount/certs-setup", ".metadata.uid")?;

@@ -1,5 +1,5 @@
-//! The README's section "By hand" against a real Git server and three real clusters, typed as it stands: only
-//! the names of the server and of the port are put in.
+//! Runs the README section "By hand" against a real Git server and three real clusters, replacing only the server URL
+//! and the port.
 
 use std::fs;
 use std::net::TcpListener;
@@ -15,7 +15,7 @@ use tests_tools::gitea::Gitea;
 use tests_tools::{Cluster, Options, process};
 
 const PAGE: &str = include_str!("../../../../README.md");
-/// What the page calls them.
+/// The URL and port used in the README.
 const SERVER: &str = "https://git.example.com/acme/fleet.git";
 const PORT: &str = "7443";
 const CLUSTERS: [&str; 3] = ["dc-frankfurt", "store-berlin", "store-lisbon"];
@@ -34,17 +34,18 @@ fn wait_settled(home: &Path) -> Result<()> {
         last = drover(home, &["status", "-o", "json"])?;
         Ok(CLUSTERS.iter().all(|cluster| {
             let all = last["clusters"].as_array().map(Vec::as_slice).unwrap_or_default();
-            let found = all.iter().find(|one| one["cluster"] == *cluster);
-            let bundles = found.and_then(|one| one["bundles"].as_array()).map(Vec::as_slice).unwrap_or_default();
-            let is_fine = |one: &Json| one["health"] == "Healthy" && one["sync"] == "Applied" && one["hold"].is_null();
-            !bundles.is_empty() && bundles.iter().all(is_fine)
+            let found = all.iter().find(|item| item["cluster"] == *cluster);
+            let bundles = found.and_then(|item| item["bundles"].as_array()).map(Vec::as_slice).unwrap_or_default();
+            let is_settled =
+                |item: &Json| item["health"] == "Healthy" && item["sync"] == "Applied" && item["hold"].is_null();
+            !bundles.is_empty() && bundles.iter().all(is_settled)
         }))
     });
     settled.with_context(|| format!("{last:#}"))
 }
 
 #[test]
-fn by_hand_does_what_it_says() -> Result<()> {
+fn by_hand_section_works() -> Result<()> {
     let (_, section) = PAGE.split_once("## By hand").context("no such section")?;
     let (section, _) = section.split_once("\n## ").context("the section does not end")?;
     let mut blocks = blocks(section);
@@ -64,17 +65,17 @@ fn by_hand_does_what_it_says() -> Result<()> {
     bash.args(["--noprofile", "--norc"]);
     shell::environment(&mut bash, home.path())?;
     bash.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).env("GIT_TOKEN", gitea.token());
-    // What people have configured for their own git.
-    let asks = format!("!f() {{ echo username=x-access-token; echo password={}; }}; f", gitea.token());
+    // The user's own Git configuration.
+    let credential_helper = format!("!f() {{ echo username=x-access-token; echo password={}; }}; f", gitea.token());
     bash.env("GIT_SSL_CAINFO", &ca).env("GIT_CONFIG_COUNT", "1");
-    bash.env("GIT_CONFIG_KEY_0", "credential.helper").env("GIT_CONFIG_VALUE_0", asks);
-    // Programs are found where they were built, and building is what this test runs after.
+    bash.env("GIT_CONFIG_KEY_0", "credential.helper").env("GIT_CONFIG_VALUE_0", credential_helper);
+    // The binaries are already built and on `PATH`, so the build step is a no-op.
     bash.env("CARGO", "true").env("SSL_CERT_FILE", &ca);
     let mut shell = Shell::start(bash)?;
-    let mut next = |what: &'static str| -> Result<String> {
-        let block = blocks.pop_front().context("the section has fewer blocks than this test knows")?;
+    let mut next = |description: &'static str| -> Result<String> {
+        let block = blocks.pop_front().context("the section has fewer blocks than this test expects")?;
         let block = block.replace(SERVER, &gitea.https("fleet")).replace(PORT, &port);
-        shell.run(&block).context(what)
+        shell.run(&block).context(description)
     };
 
     next("the repository")?;
@@ -99,6 +100,6 @@ fn by_hand_does_what_it_says() -> Result<()> {
     ensure!(shown.contains("storefront") && shown.contains("3/3"), "{shown}");
     let status = drover(home.path(), &["status", "-o", "json"])?;
     ensure!(bundle(&status, "store-berlin", "main/storefront").is_some(), "{status:#}");
-    ensure!(blocks.is_empty(), "the section has more blocks than this test knows: {blocks:?}");
+    ensure!(blocks.is_empty(), "the section has more blocks than this test expects: {blocks:?}");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The two sets of rights in deploy/spoke, on a real API server with RBAC.
+//! Tests the admin and restricted RBAC manifests in deploy/spoke against a real API server.
 
 use anyhow::{Result, ensure};
 use tests_cluster::site::{Site, config_map, kubeconfig_of};
@@ -9,7 +9,7 @@ const RESTRICTED: &str = include_str!("../../../../deploy/spoke/restricted.yaml"
 const SPOKE: &str = "system:serviceaccount:drover-system:drover-spoke";
 const ACCOUNT: &str = "system:serviceaccount:team:deployer";
 
-/// An account that may work in its namespace, with ConfigMaps and Deployments alone.
+/// A service account that may only manage ConfigMaps and Deployments in its namespace.
 const TEAM: &str = r#"
 apiVersion: v1
 kind: Namespace
@@ -56,10 +56,10 @@ const SERVICE: &str = "apiVersion: v1\nkind: Service\nmetadata: {name: web}\nspe
 
 const ROLE: &str = "apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {name: mighty}\nrules: []\n";
 
-/// A cluster whose spoke has the rights of a file of deploy/spoke.
-fn with_rights(name: &str, manifests: &str) -> Result<Site> {
+/// Starts a site whose spoke has the permissions of a manifest from deploy/spoke.
+fn start_with_rbac(name: &str, manifests: &str) -> Result<Site> {
     let mut site = Site::start(Options::full(name))?;
-    // The accounts that it may be; `mighty` is there as well.
+    // The accounts that the spoke may impersonate. `mighty` exists but is not listed.
     let manifests =
         manifests.replace("resourceNames: [EDIT]", "resourceNames: [deployer, nobody]").replace("EDIT", name);
     site.cluster.kubectl_text(["apply", "--validate=strict", "-f", "-"], &manifests)?;
@@ -75,64 +75,64 @@ fn bundle(site: &Site, name: &str, namespace: &str, account: Option<&str>) -> Re
     site.bundle(name, &format!("  namespace: {namespace}\n{account}"))
 }
 
-/// One cluster serves all that the restricted rights are to show: its steps build on each other.
+/// The steps share one cluster and depend on each other.
 #[test]
-fn the_restricted_spoke_has_the_rights_of_the_bundle_s_account_and_no_others() -> Result<()> {
-    let site = with_rights("restricted", RESTRICTED)?;
-    it_applies_what_the_account_may(&site)?;
-    nothing_was_done_as_the_spoke_itself(&site)?;
-    it_sees_and_mends_drift(&site)?;
-    it_is_refused_what_the_account_may_not(&site)?;
-    another_namespace_is_out_of_reach(&site)?;
+fn restricted_spoke_has_only_the_bundle_account_permissions() -> Result<()> {
+    let site = start_with_rbac("restricted", RESTRICTED)?;
+    applies_permitted_objects(&site)?;
+    spoke_writes_only_to_expected_namespaces(&site)?;
+    corrects_drift(&site)?;
+    forbidden_objects_fail(&site)?;
+    other_namespace_is_forbidden(&site)?;
     a_bundle_without_an_account_is_refused(&site)?;
-    an_account_that_is_not_there_is_refused(&site)?;
-    an_account_that_is_not_named_is_out_of_reach(&site)?;
+    missing_account_is_forbidden(&site)?;
+    unlisted_account_cannot_be_impersonated(&site)?;
     secrets_are_not_readable(&site)
 }
 
-fn it_applies_what_the_account_may(site: &Site) -> Result<()> {
+fn applies_permitted_objects(site: &Site) -> Result<()> {
     bundle(site, "web", "team", Some("deployer"))?;
     site.write("web/web.yaml", DEPLOYMENT)?;
     site.write("web/config.yaml", &config_map("web", "1"))?;
-    site.settle("what the account may")?;
+    site.settle("add permitted objects")?;
     site.object("deployment", "web", "team").map(drop)
 }
 
-fn nothing_was_done_as_the_spoke_itself(site: &Site) -> Result<()> {
+fn spoke_writes_only_to_expected_namespaces(site: &Site) -> Result<()> {
     let audit = site.cluster.audit()?;
     let writes = ["create", "update", "patch", "delete"];
     let ours = |entry: &&tests_tools::audit::Entry| {
         entry.user_agent.starts_with("drover-spoke/") && writes.contains(&entry.verb.as_str())
     };
     let writes: Vec<_> = audit.iter().filter(ours).collect();
-    ensure!(writes.iter().any(|one| one.resource == "deployments"));
-    for one in writes {
-        let is_own = one.namespace == "drover-system" || one.resource == "events";
-        ensure!(is_own || one.uri.contains("/team/"), "{one:?}");
+    ensure!(writes.iter().any(|item| item.resource == "deployments"));
+    for item in writes {
+        let is_own = item.namespace == "drover-system" || item.resource == "events";
+        ensure!(is_own || item.uri.contains("/team/"), "{item:?}");
     }
     Ok(())
 }
 
-fn it_sees_and_mends_drift(site: &Site) -> Result<()> {
+fn corrects_drift(site: &Site) -> Result<()> {
     site.kubectl(&["patch", "configmap", "web", "-n", "team", "-p", r#"{"data":{"key":"theirs"}}"#])?;
-    site.wait_object("it is put right", ("configmap", "web", "team"), |found| {
-        found.is_some_and(|one| one["data"]["key"] == "1")
+    site.wait_object("drift is corrected", ("configmap", "web", "team"), |found| {
+        found.is_some_and(|item| item["data"]["key"] == "1")
     })
 }
 
 /// The message names verb, resource and account.
-fn it_is_refused_what_the_account_may_not(site: &Site) -> Result<()> {
+fn forbidden_objects_fail(site: &Site) -> Result<()> {
     bundle(site, "more", "team", Some("deployer"))?;
     site.write("more/service.yaml", SERVICE)?;
     site.write("more/role.yaml", ROLE)?;
-    site.fleet.repo.commit("what the account may not")?;
+    site.fleet.repo.commit("add forbidden objects")?;
     site.wait_explained("main/more", &["services", "clusterroles.rbac.authorization.k8s.io", ACCOUNT])?;
     site.wait_sync("main/more", "Failed")?;
     ensure!(site.get("service", "web", "team")?.is_none() && site.get("clusterrole", "mighty", "team")?.is_none());
     Ok(())
 }
 
-fn another_namespace_is_out_of_reach(site: &Site) -> Result<()> {
+fn other_namespace_is_forbidden(site: &Site) -> Result<()> {
     bundle(site, "elsewhere", "other", Some("team/deployer"))?;
     site.write("elsewhere/config.yaml", &config_map("web", "1"))?;
     site.fleet.repo.commit("another namespace")?;
@@ -151,38 +151,38 @@ fn a_bundle_without_an_account_is_refused(site: &Site) -> Result<()> {
     Ok(())
 }
 
-/// It has no rights, as every account that nobody gave any.
-fn an_account_that_is_not_there_is_refused(site: &Site) -> Result<()> {
+/// An account that does not exist has no permissions.
+fn missing_account_is_forbidden(site: &Site) -> Result<()> {
     bundle(site, "nobody", "team", Some("nobody"))?;
     site.write("nobody/config.yaml", &config_map("nobody", "1"))?;
-    site.fleet.repo.commit("an account that is not there")?;
+    site.fleet.repo.commit("use an account that does not exist")?;
     site.wait_explained("main/nobody", &["configmaps team/nobody", "system:serviceaccount:team:nobody"])?;
     ensure!(site.get("configmap", "nobody", "team")?.is_none());
     Ok(())
 }
 
-/// Though it could do what is asked for.
-fn an_account_that_is_not_named_is_out_of_reach(site: &Site) -> Result<()> {
+/// The account itself has the required permissions.
+fn unlisted_account_cannot_be_impersonated(site: &Site) -> Result<()> {
     bundle(site, "mighty", "team", Some("mighty"))?;
     site.write("mighty/config.yaml", &config_map("mighty", "1"))?;
-    site.fleet.repo.commit("an account that the spoke may not be")?;
+    site.fleet.repo.commit("use an account that the spoke may not impersonate")?;
     site.wait_explained("main/mighty", &["cannot impersonate", "\"mighty\"", SPOKE])?;
     ensure!(site.get("configmap", "mighty", "team")?.is_none());
     Ok(())
 }
 
 fn secrets_are_not_readable(site: &Site) -> Result<()> {
-    let may = |verb: &str, what: &str, namespace: &str| -> Result<bool> {
-        let args = ["auth", "can-i", verb, what, "-n", namespace, "--as", SPOKE];
+    let can_i = |verb: &str, resource: &str, namespace: &str| -> Result<bool> {
+        let args = ["auth", "can-i", verb, resource, "-n", namespace, "--as", SPOKE];
         Ok(site.cluster.kubectl(args)?.status.success())
     };
-    ensure!(may("list", "secrets", "drover-system")?, "the ledger");
+    ensure!(can_i("list", "secrets", "drover-system")?, "the spoke must be able to list its ledger");
     for verb in ["get", "list", "watch", "create", "patch", "delete"] {
-        ensure!(!may(verb, "secrets", "team")?, "{verb}");
+        ensure!(!can_i(verb, "secrets", "team")?, "{verb}");
     }
     for verb in ["create", "patch", "delete"] {
-        for what in ["configmaps", "deployments.apps", "clusterroles.rbac.authorization.k8s.io", "namespaces"] {
-            ensure!(!may(verb, what, "team")?, "{verb} {what}");
+        for resource in ["configmaps", "deployments.apps", "clusterroles.rbac.authorization.k8s.io", "namespaces"] {
+            ensure!(!can_i(verb, resource, "team")?, "{verb} {resource}");
         }
     }
     Ok(())
@@ -190,17 +190,17 @@ fn secrets_are_not_readable(site: &Site) -> Result<()> {
 
 #[test]
 fn the_admin_spoke_applies_everything() -> Result<()> {
-    let site = with_rights("admin", ADMIN)?;
+    let site = start_with_rbac("admin", ADMIN)?;
     bundle(&site, "web", "elsewhere", None)?;
     site.write("web/web.yaml", DEPLOYMENT)?;
     site.write("web/service.yaml", SERVICE)?;
     site.write("web/role.yaml", ROLE)?;
     let secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: web}\nstringData: {key: value}\n";
     site.write("web/secret.yaml", secret)?;
-    // And, where it is asked to, as somebody else.
+    // The admin spoke also impersonates when a bundle names an account.
     bundle(&site, "team", "team", Some("deployer"))?;
     site.write("team/config.yaml", &config_map("web", "1"))?;
-    site.settle("all kinds, in a namespace that is not there yet")?;
+    site.settle("add all kinds in a new namespace")?;
     site.object("service", "web", "elsewhere")?;
     site.object("clusterrole", "mighty", "elsewhere").map(drop)
 }

@@ -1,5 +1,5 @@
-//! The runs of a whole fleet on real API servers: a commit arrives, nothing happens without a
-//! reason, what leaves Git leaves the cluster, and nothing goes by accident.
+//! Tests a fleet of real clusters end to end: commits are applied, restarts cause no writes, removed objects are
+//! pruned, and the guard prevents accidental deletion.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use tests_tools::fleet::{self, Fleet, Where};
 use tests_tools::{Cluster, Options};
 
-/// Two real clusters that run what `examples/retail` wants of them.
+/// Two real clusters that run `examples/retail`.
 struct Run {
     fleet: Fleet,
     clusters: BTreeMap<&'static str, Cluster>,
@@ -37,7 +37,7 @@ impl Run {
     fn settle(&mut self) -> Result<()> {
         self.fleet.wait("both clusters connected", |status| {
             let all = status["clusters"].as_array().map(Vec::as_slice).unwrap_or_default();
-            all.iter().filter(|one| one["connected"] == true).count() == NAMES.len()
+            all.iter().filter(|item| item["connected"] == true).count() == NAMES.len()
         })?;
         self.fleet.wait_settled(&self.commit).map(drop)
     }
@@ -61,16 +61,16 @@ impl Run {
         let items = list["items"].as_array().cloned().unwrap_or_default();
         Ok(items
             .iter()
-            .map(|one| {
-                let text = |pointer| one.pointer(pointer).and_then(Json::as_str).unwrap_or("");
+            .map(|item| {
+                let text = |pointer| item.pointer(pointer).and_then(Json::as_str).unwrap_or("");
                 let name = format!("{} {}/{}", text("/kind"), text("/metadata/namespace"), text("/metadata/name"));
                 (name, text("/metadata/resourceVersion").to_owned())
             })
             .collect())
     }
 
-    /// Writes of spokes at the API server since a mark, as "verb resource namespace/name". The
-    /// lease, which is renewed all the time, the ledger and Events are no objects of a bundle.
+    /// The spoke's writes after audit log offset `since`, as "verb resource namespace/name". Excludes the Lease, the
+    /// ledger and Events.
     fn writes(&self, cluster: &str, since: usize) -> Result<Vec<String>> {
         let audit = self.clusters.get(cluster).context("no such cluster")?.audit()?;
         Ok(audit
@@ -87,26 +87,26 @@ impl Run {
             .collect())
     }
 
-    fn mark(&self, cluster: &str) -> Result<usize> {
+    fn audit_len(&self, cluster: &str) -> Result<usize> {
         Ok(self.clusters.get(cluster).context("no such cluster")?.audit()?.len())
     }
 }
 
-/// One fleet serves the whole story: its steps build on each other, as a day of a fleet does.
+/// The steps share one fleet and depend on each other.
 #[test]
-fn a_commit_reaches_real_clusters_and_nothing_else_does() -> Result<()> {
+fn fleet_applies_commits_and_makes_no_other_changes() -> Result<()> {
     let mut run = Run::start()?;
     deployments_are_available(&run)?;
     nothing_differs(&run)?;
-    a_change_arrives(&mut run)?;
-    the_hub_may_be_gone(&mut run)?;
-    a_hub_that_comes_back_re_sends_nothing(&mut run)?;
-    a_spoke_that_restarts_re_applies_nothing(&mut run)?;
-    drift_is_put_right(&run)?;
-    a_foreign_object_is_not_taken(&mut run)?;
-    a_removed_file_takes_its_object_along(&mut run)?;
+    change_is_applied(&mut run)?;
+    drift_is_corrected_without_hub(&mut run)?;
+    restarted_hub_resends_nothing(&mut run)?;
+    restarted_spoke_reapplies_nothing(&mut run)?;
+    drift_is_corrected(&run)?;
+    foreign_object_is_not_adopted(&mut run)?;
+    removing_a_file_prunes_its_object(&mut run)?;
     an_empty_repository_is_held(&mut run)?;
-    an_approved_deletion_goes(&mut run)
+    approved_deletion_is_executed(&mut run)
 }
 
 fn deployments_are_available(run: &Run) -> Result<()> {
@@ -125,7 +125,7 @@ fn deployments_are_available(run: &Run) -> Result<()> {
     Ok(())
 }
 
-/// What API servers fill in, and controllers add, is no difference.
+/// Server defaults and fields added by controllers must not appear in the diff.
 fn nothing_differs(run: &Run) -> Result<()> {
     let status = run.fleet.status()?;
     for cluster in status["clusters"].as_array().context("no clusters")? {
@@ -135,7 +135,7 @@ fn nothing_differs(run: &Run) -> Result<()> {
         }
         for bundle in cluster["bundles"].as_array().context("no bundles")? {
             let bundle = bundle["bundle"].as_str().context("a bundle without a name")?;
-            // It ends with 1 where anything differs.
+            // `drover diff` exits with 1 if anything differs.
             let diff: Json = serde_json::from_str(&run.fleet.drover(&["diff", name, bundle, "-o", "json"])?)?;
             ensure!(diff["same"].as_u64() > Some(0), "{name} {bundle}: {diff}");
         }
@@ -143,7 +143,7 @@ fn nothing_differs(run: &Run) -> Result<()> {
     Ok(())
 }
 
-fn a_change_arrives(run: &mut Run) -> Result<()> {
+fn change_is_applied(run: &mut Run) -> Result<()> {
     let path = run.fleet.repo.dir().join("storefront/config.yaml");
     let text = std::fs::read_to_string(&path)?;
     let before = run.owned("store-berlin")?;
@@ -154,11 +154,11 @@ fn a_change_arrives(run: &mut Run) -> Result<()> {
         ensure!(run.kubectl(name, &args)? == "Hello from Git");
     }
     let after = run.owned("store-berlin")?;
-    ensure!(before.keys().eq(after.keys()), "a change adds and removes nothing");
+    ensure!(before.keys().eq(after.keys()), "the change added or removed objects");
     Ok(())
 }
 
-fn the_hub_may_be_gone(run: &mut Run) -> Result<()> {
+fn drift_is_corrected_without_hub(run: &mut Run) -> Result<()> {
     run.fleet.kill_hub();
     let owned = run.owned("store-berlin")?;
     run.kubectl("store-berlin", &["delete", "configmap", "storefront", "-n", "shop"])?;
@@ -167,101 +167,101 @@ fn the_hub_may_be_gone(run: &mut Run) -> Result<()> {
     })
 }
 
-fn a_hub_that_comes_back_re_sends_nothing(run: &mut Run) -> Result<()> {
-    // What the drift before this caused has ended once nothing was written for a while.
-    quiet(run)?;
+fn restarted_hub_resends_nothing(run: &mut Run) -> Result<()> {
+    // Wait for the writes caused by the previous step's drift to finish.
+    wait_idle(run)?;
     let before: Vec<_> = NAMES.iter().map(|name| run.owned(name)).collect::<Result<_>>()?;
-    let marks: Vec<_> = NAMES.iter().map(|name| run.mark(name)).collect::<Result<_>>()?;
+    let counts: Vec<_> = NAMES.iter().map(|name| run.audit_len(name)).collect::<Result<_>>()?;
     run.fleet.start_hub()?;
     run.settle()?;
     for (at, name) in NAMES.iter().enumerate() {
         let sent = run.fleet.cluster(name)?["sent_delta_bytes"].as_u64();
         ensure!(sent == Some(0), "{name} was sent {sent:?} bytes");
-        let writes = run.writes(name, marks[at])?;
+        let writes = run.writes(name, counts[at])?;
         ensure!(writes.is_empty(), "{name}: {writes:?}");
-        ensure!(run.owned(name)? == before[at], "{name}: a resourceVersion moved");
+        ensure!(run.owned(name)? == before[at], "{name}: a resourceVersion changed");
     }
     Ok(())
 }
 
-/// Waits until a whole second passed without a write of a spoke.
-fn quiet(run: &Run) -> Result<()> {
-    let mut marks = Vec::new();
+/// Waits until no spoke has written for a second.
+fn wait_idle(run: &Run) -> Result<()> {
+    let mut counts = Vec::new();
     fleet::wait_for("writes to end", || {
         let now: Vec<_> = NAMES.iter().map(|name| Ok(run.writes(name, 0)?.len())).collect::<Result<_>>()?;
-        marks.push(now);
-        let last = marks.iter().rev().take(10).collect::<Vec<_>>();
-        Ok(last.len() == 10 && last.iter().all(|one| *one == last[0]))
+        counts.push(now);
+        let last = counts.iter().rev().take(10).collect::<Vec<_>>();
+        Ok(last.len() == 10 && last.iter().all(|item| *item == last[0]))
     })
 }
 
-fn a_spoke_that_restarts_re_applies_nothing(run: &mut Run) -> Result<()> {
+fn restarted_spoke_reapplies_nothing(run: &mut Run) -> Result<()> {
     let before = run.owned("store-berlin")?;
-    let mark = run.mark("store-berlin")?;
+    let audit_offset = run.audit_len("store-berlin")?;
     run.fleet.kill_spoke("store-berlin");
-    run.fleet.wait("the spoke to be gone", |status| {
+    run.fleet.wait("the spoke to disconnect", |status| {
         status["clusters"]
             .as_array()
-            .is_some_and(|all| all.iter().any(|one| one["cluster"] == "store-berlin" && one["connected"] == false))
+            .is_some_and(|all| all.iter().any(|item| item["cluster"] == "store-berlin" && item["connected"] == false))
     })?;
     run.fleet.start_spoke("store-berlin")?;
     run.settle()?;
-    quiet(run)?;
-    let writes = run.writes("store-berlin", mark)?;
+    wait_idle(run)?;
+    let writes = run.writes("store-berlin", audit_offset)?;
     ensure!(writes.is_empty(), "{writes:?}");
     ensure!(run.owned("store-berlin")? == before);
     ensure!(run.fleet.cluster("store-berlin")?["sent_delta_bytes"] == 0);
     Ok(())
 }
 
-fn drift_is_put_right(run: &Run) -> Result<()> {
-    let mark = run.mark("dc-frankfurt")?;
+fn drift_is_corrected(run: &Run) -> Result<()> {
+    let audit_offset = run.audit_len("dc-frankfurt")?;
     let patch = r#"{"data":{"banner":"edited by hand"}}"#;
     run.kubectl("dc-frankfurt", &["patch", "configmap", "storefront", "-n", "shop", "-p", patch])?;
     let args = ["get", "configmap", "storefront", "-n", "shop", "-o", "jsonpath={.data.banner}"];
-    fleet::wait_for("the banner to be put right", || Ok(run.kubectl("dc-frankfurt", &args)? == "Hello from Git"))?;
-    quiet(run)?;
-    let writes = run.writes("dc-frankfurt", mark)?;
+    fleet::wait_for("the banner to be corrected", || Ok(run.kubectl("dc-frankfurt", &args)? == "Hello from Git"))?;
+    wait_idle(run)?;
+    let writes = run.writes("dc-frankfurt", audit_offset)?;
     ensure!(writes == ["patch configmaps shop/storefront"], "{writes:?}");
     Ok(())
 }
 
-fn a_foreign_object_is_not_taken(run: &mut Run) -> Result<()> {
+fn foreign_object_is_not_adopted(run: &mut Run) -> Result<()> {
     let args = ["create", "configmap", "foreign", "-n", "shop", "--from-literal=a=theirs"];
     run.kubectl("store-berlin", &args)?;
     let manifest = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: foreign}\ndata: {a: ours}\n";
     run.fleet.repo.write("storefront/foreign.yaml", manifest)?;
-    run.commit = run.fleet.repo.commit("a ConfigMap that somebody else has already")?;
+    run.commit = run.fleet.repo.commit("add a ConfigMap that already exists in the cluster")?;
     let status = run.fleet.wait("the refusal", |status| {
         fleet::bundle(status, "store-berlin", "main/storefront").is_some_and(|bundle| bundle["sync"] == "Failed")
     })?;
     let hold = &fleet::bundle(&status, "store-berlin", "main/storefront").context("gone")?["hold"];
-    let words = hold["message"].as_str().unwrap_or_default();
-    ensure!(words.contains("exists, not ours") && words.contains("foreign"), "{hold}");
+    let message = hold["message"].as_str().unwrap_or_default();
+    ensure!(message.contains("exists, not ours") && message.contains("foreign"), "{hold}");
     let args = ["get", "configmap", "foreign", "-n", "shop", "-o", "jsonpath={.data.a}"];
     ensure!(run.kubectl("store-berlin", &args)? == "theirs");
     std::fs::remove_file(run.fleet.repo.dir().join("storefront/foreign.yaml"))?;
     run.commit("without it")?;
-    ensure!(run.kubectl("store-berlin", &args)? == "theirs", "it was never ours to delete");
+    ensure!(run.kubectl("store-berlin", &args)? == "theirs", "a foreign object must not be deleted");
     Ok(())
 }
 
-fn a_removed_file_takes_its_object_along(run: &mut Run) -> Result<()> {
-    quiet(run)?;
+fn removing_a_file_prunes_its_object(run: &mut Run) -> Result<()> {
+    wait_idle(run)?;
     let before = run.owned("store-berlin")?;
     std::fs::remove_file(run.fleet.repo.dir().join("policies/limits.yaml"))?;
     run.commit("no limits")?;
     let mut gone = Vec::new();
-    fleet::wait_for("the object to go", || {
+    fleet::wait_for("the object to be pruned", || {
         let after = run.owned("store-berlin")?;
         gone = before.keys().filter(|name| !after.contains_key(*name)).cloned().collect();
         Ok(!gone.is_empty())
     })?;
     ensure!(gone == ["LimitRange shop/defaults"], "{gone:?}");
-    quiet(run)?;
+    wait_idle(run)?;
     let after = run.owned("store-berlin")?;
     let moved: Vec<_> = after.iter().filter(|(name, version)| before.get(*name) != Some(*version)).collect();
-    // Status of workloads moves by itself; what Drover writes would show in the count of objects.
+    // Workload status changes on its own, so compare the object count instead of resourceVersions.
     ensure!(after.len() + 1 == before.len(), "{moved:?}");
     Ok(())
 }
@@ -276,8 +276,8 @@ fn an_empty_repository_is_held(run: &mut Run) -> Result<()> {
         status["sources"][0]["commit"] == commit.as_str()
             && NAMES.iter().all(|name| {
                 let clusters = status["clusters"].as_array().map(Vec::as_slice).unwrap_or_default();
-                let cluster = clusters.iter().find(|one| one["cluster"] == *name);
-                cluster.and_then(|one| one["bundles"].as_array()).is_some_and(|bundles| {
+                let cluster = clusters.iter().find(|item| item["cluster"] == *name);
+                cluster.and_then(|item| item["bundles"].as_array()).is_some_and(|bundles| {
                     !bundles.is_empty() && bundles.iter().all(|bundle| bundle["hold"]["kind"] == "guard")
                 })
             })
@@ -285,21 +285,23 @@ fn an_empty_repository_is_held(run: &mut Run) -> Result<()> {
     ensure!(fleet::bundle(&status, "store-berlin", "main/storefront").is_some());
     let explained = run.fleet.drover(&["explain", "store-berlin", "main/storefront"])?;
     ensure!(explained.contains("Deployment.apps shop/storefront"), "{explained}");
-    quiet(run)?;
-    ensure!(run.owned("store-berlin")?.keys().eq(before.keys()), "the guard held nothing back");
+    wait_idle(run)?;
+    ensure!(run.owned("store-berlin")?.keys().eq(before.keys()), "objects were deleted despite the guard");
     Ok(())
 }
 
-fn an_approved_deletion_goes(run: &mut Run) -> Result<()> {
-    let of = |owned: &BTreeMap<String, String>| owned.keys().filter(|name| name.ends_with(" shop/storefront")).count();
+fn approved_deletion_is_executed(run: &mut Run) -> Result<()> {
+    let storefront_count =
+        |owned: &BTreeMap<String, String>| owned.keys().filter(|name| name.ends_with(" shop/storefront")).count();
     let before = run.owned("store-berlin")?;
-    ensure!(of(&before) > 0);
+    ensure!(storefront_count(&before) > 0);
     run.fleet.drover(&["rollout", "approve", "main/storefront", "--deletions", "--reason", "meant"])?;
-    fleet::wait_for("the storefront to go", || Ok(of(&run.owned("store-berlin")?) == 0))?;
-    run.fleet
-        .wait("the hub to forget it", |status| fleet::bundle(status, "store-berlin", "main/storefront").is_none())?;
+    fleet::wait_for("the storefront to be deleted", || Ok(storefront_count(&run.owned("store-berlin")?) == 0))?;
+    run.fleet.wait("the hub to remove the bundle", |status| {
+        fleet::bundle(status, "store-berlin", "main/storefront").is_none()
+    })?;
     let after = run.owned("store-berlin")?;
-    ensure!(after.len() + of(&before) == before.len(), "something else went, too");
+    ensure!(after.len() + storefront_count(&before) == before.len(), "other objects were deleted too");
     let audit = run.fleet.drover(&["get", "audit", "-o", "json"])?;
     ensure!(audit.contains("approved deletions of main/storefront") && audit.contains("meant"));
     Ok(())

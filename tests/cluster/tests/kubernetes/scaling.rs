@@ -1,5 +1,5 @@
-//! Workloads that a real HorizontalPodAutoscaler, or what stands in for KEDA, scales: their replicas
-//! are not the bundle's, whatever else of them it changes.
+//! Tests that Drover leaves `replicas` to a real HorizontalPodAutoscaler or a simulated KEDA while it updates other
+//! fields.
 
 use anyhow::{Result, ensure};
 use tests_cluster::site::Site;
@@ -21,7 +21,7 @@ spec:
     )
 }
 
-/// Without metrics it does one thing: it sees to `minReplicas`.
+/// Without metrics, the autoscaler only enforces `minReplicas`.
 const AUTOSCALER: &str = r#"
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
@@ -51,9 +51,9 @@ metadata: {name: web, namespace: keda}
 spec: {scaleTargetRef: {name: web}}
 "#;
 
-/// One cluster serves both: the autoscaler takes its time.
+/// Both cases share one cluster, because the autoscaler is slow to act.
 #[test]
-fn what_scales_a_workload_is_left_to_count() -> Result<()> {
+fn autoscalers_keep_control_of_replicas() -> Result<()> {
     let site = Site::joined(Options::full("scaling"))?;
     site.cluster.kubectl_text(["create", "-f", "-"], KEDA)?;
     for name in ["hpa", "keda"] {
@@ -67,8 +67,8 @@ fn what_scales_a_workload_is_left_to_count() -> Result<()> {
     let patch = ["patch", "deployment", "web", "-n", "keda", "--subresource=scale", "--type=merge"];
     site.kubectl(&[&patch[..], &["--field-manager=keda", r#"-p={"spec":{"replicas":3}}"#]].concat())?;
     for name in ["keda", "hpa"] {
-        site.wait_object("it has three replicas", ("deployment", "web", name), |found| {
-            found.is_some_and(|one| one["status"]["readyReplicas"] == 3)
+        site.wait_object("the Deployment has three replicas", ("deployment", "web", name), |found| {
+            found.is_some_and(|item| item["status"]["readyReplicas"] == 3)
         })?;
     }
 
@@ -78,22 +78,22 @@ fn what_scales_a_workload_is_left_to_count() -> Result<()> {
         }
         site.settle("another image")?;
     }
-    ["hpa", "keda"].into_iter().try_for_each(|name| nobody_fought(&site, name))
+    ["hpa", "keda"].into_iter().try_for_each(|name| ensure_scaled_once(&site, name))
 }
 
-/// Made, scaled, changed twice: each change of the spec counts, so one that was taken back would show.
-fn nobody_fought(site: &Site, name: &str) -> Result<()> {
+/// The Deployment was created, scaled once and updated twice. Reverting the scale would add a generation.
+fn ensure_scaled_once(site: &Site, name: &str) -> Result<()> {
     let found = site.object("deployment", "web", name)?;
     ensure!(found["spec"]["replicas"] == 3, "{name}: {}", found["spec"]);
     let audit = site.cluster.audit()?;
-    let writes = audit.iter().filter(|one| {
-        let is_write = ["patch", "update"].contains(&one.verb.as_str()) && !one.uri.contains("dryRun");
-        is_write && one.resource == "deployments" && one.namespace == name && one.subresource != "status"
+    let writes = audit.iter().filter(|item| {
+        let is_write = ["patch", "update"].contains(&item.verb.as_str()) && !item.uri.contains("dryRun");
+        is_write && item.resource == "deployments" && item.namespace == name && item.subresource != "status"
     });
     let writes: Vec<String> =
-        writes.map(|one| format!("{} {} {} {}", one.at, one.verb, one.uri, one.user_agent)).collect();
+        writes.map(|item| format!("{} {} {} {}", item.at, item.verb, item.uri, item.user_agent)).collect();
     ensure!(found["metadata"]["generation"] == 4, "{name}: {}\n{writes:#?}", found["metadata"]);
-    let scaled = writes.iter().filter(|one| one.contains("/scale")).count();
+    let scaled = writes.iter().filter(|item| item.contains("/scale")).count();
     ensure!(scaled == 1, "{name} was scaled {scaled} times: {writes:#?}");
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! A hub that follows a repository on a real Git server: Gitea over HTTPS with a CA of its own and a token, over
-//! ssh, and behind nginx that asks for a client certificate; and Gitea's own webhooks.
+//! Tests a hub that follows a Gitea repository over HTTPS, over SSH and through nginx with client certificates, and
+//! receives Gitea's webhooks.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -15,7 +15,7 @@ const DECLARATIONS: &str = "apiVersion: drover.dev/v1alpha1\nkind: Cluster\nmeta
                             apiVersion: drover.dev/v1alpha1\nkind: Bundle\nmetadata: {name: web}\n\
                             spec: {path: web, targets: [{selector: {}}]}\n";
 
-/// A Gitea with a repository, and a hub that is about to follow it.
+/// A Gitea repository and a hub that has not started yet.
 struct Served {
     gitea: Gitea,
     fleet: Fleet,
@@ -23,11 +23,11 @@ struct Served {
 
 impl Served {
     fn new() -> Result<Self> {
-        let served = Self { gitea: Gitea::start()?, fleet: Fleet::new()? };
-        served.gitea.create("fleet")?;
-        served.fleet.repo.write("drover.yaml", DECLARATIONS)?;
-        served.push("one")?;
-        Ok(served)
+        let server = Self { gitea: Gitea::start()?, fleet: Fleet::new()? };
+        server.gitea.create("fleet")?;
+        server.fleet.repo.write("drover.yaml", DECLARATIONS)?;
+        server.push("one")?;
+        Ok(server)
     }
 
     fn push(&self, text: &str) -> Result<String> {
@@ -38,7 +38,7 @@ impl Served {
         Ok(commit)
     }
 
-    /// Credentials by name, in a folder of their own.
+    /// Writes files of the credentials named `fleet`, and returns the credentials directory.
     fn credentials(&self, files: &[(&str, &str)]) -> Result<PathBuf> {
         let folder = self.fleet.dir().join("credentials");
         fs::create_dir_all(folder.join("fleet"))?;
@@ -50,10 +50,10 @@ impl Served {
         Ok(folder)
     }
 
-    /// Starts the hub and a spoke, and waits until the first commit runs there.
+    /// Starts the hub and a spoke, and waits until the first commit is applied.
     fn start(&mut self, url: &str, folder: &Path, more: &[&str]) -> Result<()> {
         self.fleet.follow(url);
-        let folder = folder.to_str().context("a path that is no text")?;
+        let folder = folder.to_str().context("the path is not UTF-8")?;
         let mut args = vec!["--credentials-dir", folder, "--credentials", "fleet"];
         args.extend(more);
         self.fleet.hub_args(&args);
@@ -66,67 +66,67 @@ impl Served {
 
 #[test]
 fn a_push_to_gitea_reaches_clusters_by_its_webhook() -> Result<()> {
-    let mut served = Served::new()?;
-    let (ca, token) = (served.gitea.ca().to_owned(), served.gitea.token().to_owned());
-    let folder = served.credentials(&[("token", &token), ("ca.pem", &ca), ("webhook", SECRET)])?;
-    let url = served.gitea.https("fleet");
-    // Polled once a day, so that whatever is seen in time the webhook showed.
-    served.start(&url, &folder, &["--poll", "1d", "--hooks", "127.0.0.1:0"])?;
-    served.gitea.hook("fleet", &format!("{}/hooks/gitea", served.fleet.hooks()?), SECRET)?;
+    let mut server = Served::new()?;
+    let (ca, token) = (server.gitea.ca().to_owned(), server.gitea.token().to_owned());
+    let folder = server.credentials(&[("token", &token), ("ca.pem", &ca), ("webhook", SECRET)])?;
+    let url = server.gitea.https("fleet");
+    // Poll only once a day, so that only the webhook can trigger a fetch.
+    server.start(&url, &folder, &["--poll", "1d", "--hooks", "127.0.0.1:0"])?;
+    server.gitea.hook("fleet", &format!("{}/hooks/gitea", server.fleet.hooks()?), SECRET)?;
     for text in ["two", "three"] {
-        let commit = served.push(text)?;
-        served.fleet.wait_settled(&commit).with_context(|| served.fleet.hub_log())?;
+        let commit = server.push(text)?;
+        server.fleet.wait_settled(&commit).with_context(|| server.fleet.hub_log())?;
     }
-    // A token that was rotated counts without a restart, and a wrong one keeps what runs.
-    served.credentials(&[("token", "wrong")])?;
-    let commit = served.push("four")?;
-    let status = served.fleet.wait("the wrong token is told", |status| {
+    // A rotated token takes effect without a restart. An invalid one leaves the current commit in place.
+    server.credentials(&[("token", "wrong")])?;
+    let commit = server.push("four")?;
+    let status = server.fleet.wait("the invalid token is reported", |status| {
         status["sources"][0]["error"].as_str().is_some_and(|error| error.contains("refuses access"))
     })?;
     ensure!(status["sources"][0]["commit"] != commit.as_str(), "{status:#}");
-    served.credentials(&[("token", &token)])?;
-    let commit = served.push("five")?;
-    served.fleet.wait_settled(&commit).map(drop)
+    server.credentials(&[("token", &token)])?;
+    let commit = server.push("five")?;
+    server.fleet.wait_settled(&commit).map(drop)
 }
 
 #[test]
 fn a_repository_is_followed_over_ssh() -> Result<()> {
-    let mut served = Served::new()?;
-    let key = served.fleet.dir().join("deploy-key");
+    let mut server = Served::new()?;
+    let key = server.fleet.dir().join("deploy-key");
     ssh_key(&key)?;
-    served.gitea.admit(&fs::read_to_string(key.with_extension("pub"))?)?;
-    let (private, hosts) = (fs::read_to_string(&key)?, served.gitea.known_hosts()?);
-    let folder = served.credentials(&[("ssh-key", &private), ("known_hosts", &hosts)])?;
-    let url = served.gitea.ssh("fleet");
-    served.start(&url, &folder, &["--poll", "5s"])?;
-    let commit = served.push("two")?;
-    served.fleet.wait_settled(&commit).map(drop)
+    server.gitea.admit(&fs::read_to_string(key.with_extension("pub"))?)?;
+    let (private, hosts) = (fs::read_to_string(&key)?, server.gitea.known_hosts()?);
+    let folder = server.credentials(&[("ssh-key", &private), ("known_hosts", &hosts)])?;
+    let url = server.gitea.ssh("fleet");
+    server.start(&url, &folder, &["--poll", "5s"])?;
+    let commit = server.push("two")?;
+    server.fleet.wait_settled(&commit).map(drop)
 }
 
 #[test]
-fn nginx_lets_a_client_certificate_in_and_nobody_else() -> Result<()> {
-    let mut served = Served::new()?;
-    let direct = served.gitea.https("fleet");
+fn client_certificate_is_required_and_used() -> Result<()> {
+    let mut server = Served::new()?;
+    let direct = server.gitea.https("fleet");
     let origin: String = direct.split_inclusive('/').take(3).collect();
     let origin = origin.trim_end_matches('/');
     let nginx = Nginx::before(origin)?;
     let url = direct.replace(origin, &nginx.origin());
-    let token = served.gitea.token().to_owned();
+    let token = server.gitea.token().to_owned();
 
-    // Without it nginx refuses, and the hub says what is asked for.
-    let folder = served.credentials(&[("token", &token), ("ca.pem", nginx.ca())])?;
-    served.fleet.follow(&url);
-    let folder_text = folder.to_str().context("a path that is no text")?.to_owned();
-    served.fleet.hub_args(&["--credentials-dir", &folder_text, "--credentials", "fleet", "--poll", "5s"]);
-    served.fleet.start_hub()?;
-    served.fleet.wait("the certificate is asked for", |status| {
+    // Without a client certificate nginx rejects the request, and the hub reports it.
+    let folder = server.credentials(&[("token", &token), ("ca.pem", nginx.ca())])?;
+    server.fleet.follow(&url);
+    let folder_text = folder.to_str().context("the path is not UTF-8")?.to_owned();
+    server.fleet.hub_args(&["--credentials-dir", &folder_text, "--credentials", "fleet", "--poll", "5s"]);
+    server.fleet.start_hub()?;
+    server.fleet.wait("the missing client certificate is reported", |status| {
         let error = status["sources"][0]["error"].as_str().unwrap_or_default();
         error.contains("refuses access") || error.contains("certificate")
     })?;
-    // With it, and without a restart, everything goes.
+    // Adding the certificate takes effect without a restart.
     let (certificate, key) = nginx.client();
-    served.credentials(&[("client.pem", certificate), ("client.key", key)])?;
-    served.fleet.join("a", Where::Memory)?;
-    let commit = served.push("two")?;
-    served.fleet.wait_settled(&commit).with_context(|| served.fleet.hub_log()).map(drop)
+    server.credentials(&[("client.pem", certificate), ("client.key", key)])?;
+    server.fleet.join("a", Where::Memory)?;
+    let commit = server.push("two")?;
+    server.fleet.wait_settled(&commit).with_context(|| server.fleet.hub_log()).map(drop)
 }

@@ -1,4 +1,4 @@
-//! A wave soaks by what real controllers say of a workload.
+//! Tests that a wave's soak time follows the workload health reported by real controllers.
 
 use std::time::Instant;
 
@@ -10,7 +10,7 @@ use tests_tools::{Options, fleet};
 const SOAK_SECS: u64 = 3_600;
 
 #[test]
-fn a_workload_that_loses_its_pod_soaks_anew() -> Result<()> {
+fn soak_restarts_when_a_workload_loses_its_pod() -> Result<()> {
     let site = Site::joined(Options::full("soak"))?;
     let policy = format!("kind: RolloutPolicy\nmetadata: {{name: slow}}\nspec: {{waves: [{{soak: {SOAK_SECS}s}}]}}\n");
     site.write("slow.drover.yaml", &format!("apiVersion: drover.dev/v1alpha1\n{policy}"))?;
@@ -22,15 +22,19 @@ fn a_workload_that_loses_its_pod_soaks_anew() -> Result<()> {
         let wave = &shown["waves"][0];
         Ok(wave["soaks_secs"].as_u64().filter(|_| wave["state"] == "soaks").map(|left| SOAK_SECS.saturating_sub(left)))
     };
-    fleet::wait_for("it to soak for a while", || Ok(soaked_secs()? >= Some(8)))?;
+    fleet::wait_for("the wave to soak for 8 seconds", || Ok(soaked_secs()? >= Some(8)))?;
 
     site.kubectl(&["cordon", "node-1"])?;
     site.kubectl(&["delete", "pods", "--all", "-n", "shop", "--wait=false"])?;
     fleet::wait_for("the soak to stop", || Ok(soaked_secs()?.is_none()))?;
-    let unwell = Instant::now();
+    let unhealthy_at = Instant::now();
     site.kubectl(&["uncordon", "node-1"])?;
-    fleet::wait_for("it to soak again", || Ok(soaked_secs()?.is_some()))?;
-    let soaked = soaked_secs()?.context("it soaks no more")?;
-    ensure!(soaked <= unwell.elapsed().as_secs() + 2, "{soaked} s count, {:?} after it was not well", unwell.elapsed());
+    fleet::wait_for("the soak to restart", || Ok(soaked_secs()?.is_some()))?;
+    let soaked = soaked_secs()?.context("the soak stopped again")?;
+    ensure!(
+        soaked <= unhealthy_at.elapsed().as_secs() + 2,
+        "soaked for {soaked} s, but was unhealthy {:?} ago",
+        unhealthy_at.elapsed()
+    );
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Two spokes at one cluster, a ledger in another cluster than its own, and one that is gone.
+//! Tests failover between two spokes, a ledger copied to another cluster, and a lost ledger.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,7 +13,7 @@ use tests_tools::{Cluster, Options, fleet, sys};
 
 const SIGTERM: i32 = 15;
 
-/// A site whose one bundle has some ConfigMaps.
+/// Starts a site with one bundle of ten ConfigMaps.
 fn site(name: &str) -> Result<Site> {
     let site = Site::joined(Options::bare(name))?;
     site.bundle("web", "  namespace: web\n")?;
@@ -24,9 +24,8 @@ fn site(name: &str) -> Result<Site> {
     Ok(site)
 }
 
-/// The spoke's directory, as another machine would have it from a copy of its volume: who it is to the hub, and
-/// not who it is to the Lease.
-fn copied(site: &Site, name: &str) -> Result<PathBuf> {
+/// Copies the spoke's directory as a volume clone would: with its hub identity, but without its Lease identity.
+fn copy_spoke_dir(site: &Site, name: &str) -> Result<PathBuf> {
     let to = site.fleet.dir().join(name);
     std::fs::create_dir_all(&to)?;
     for file in std::fs::read_dir(site.fleet.spoke_dir(site.name()))? {
@@ -55,63 +54,63 @@ fn start(site: &Site, dir: &Path, kubeconfig: &Path) -> Result<Process> {
     Process::start("another spoke", command, &dir.with_extension("log"))
 }
 
-/// What the spoke of a directory says.
-fn wait_says(dir: &Path, part: &str, patience: Duration) -> Result<String> {
-    let begun = Instant::now();
+/// Waits until `drover-spoke status` for the directory prints `part`.
+fn wait_status(dir: &Path, part: &str, timeout: Duration) -> Result<String> {
+    let started = Instant::now();
     loop {
         let mut command = Command::new(fleet::program("drover-spoke")?);
         command.args(["status", "--dir"]).arg(dir);
         let output = tests_tools::process::output(command)?;
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        if said.contains(part) {
-            return Ok(said);
+        let output_text = String::from_utf8_lossy(&output.stdout).into_owned();
+        if output_text.contains(part) {
+            return Ok(output_text);
         }
         let log = std::fs::read_to_string(dir.with_extension("log")).unwrap_or_default();
-        ensure!(begun.elapsed() < patience, "it does not say {part:?}, but\n{said}\n{log}");
+        ensure!(started.elapsed() < timeout, "the status does not contain {part:?}:\n{output_text}\n{log}");
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
-fn is_put_right(site: &Site, name: &str) -> Result<()> {
+fn check_drift_correction(site: &Site, name: &str) -> Result<()> {
     site.kubectl(&["delete", "configmap", name, "-n", "web"])?;
-    site.wait_object("it is made again", ("configmap", name, "web"), |found| found.is_some())
+    site.wait_object("the object is recreated", ("configmap", name, "web"), |found| found.is_some())
 }
 
 #[test]
-fn of_two_spokes_one_acts_and_the_other_takes_over() -> Result<()> {
+fn standby_spoke_takes_over_the_lease() -> Result<()> {
     let mut site = site("two")?;
-    let dir = copied(&site, "second")?;
+    let dir = copy_spoke_dir(&site, "second")?;
     let kubeconfig = site.cluster.kubeconfig();
     let second = start(&site, &dir, &kubeconfig)?;
-    let said = wait_says(&dir, "NOTHING IS DONE HERE", fleet::WAIT)?;
-    ensure!(said.contains("lease"), "{said}");
+    let output_text = wait_status(&dir, "NOTHING IS DONE HERE", fleet::WAIT)?;
+    ensure!(output_text.contains("lease"), "{output_text}");
     site.wait_spoke_says("1 bundle: 1 Applied and Healthy")?;
 
-    // One that ends gives the Lease back.
+    // A spoke that shuts down releases the Lease.
     sys::send_signal(site.fleet.spoke_pid("two").unwrap(), SIGTERM)?;
-    wait_says(&dir, "1 bundle: 1 Applied and Healthy", fleet::WAIT)?;
-    is_put_right(&site, "c0")?;
-    site.fleet.wait("the hub hears the second", |status| tests_cluster::site::connected(status, "two"))?;
+    wait_status(&dir, "1 bundle: 1 Applied and Healthy", fleet::WAIT)?;
+    check_drift_correction(&site, "c0")?;
+    site.fleet.wait("the second spoke is connected", |status| tests_cluster::site::connected(status, "two"))?;
 
-    // One that is killed leaves it to run out, and nobody acts before.
+    // After a kill, the other spoke must wait for the Lease to expire.
     site.fleet.kill_spoke("two");
     site.fleet.env(lease_setting());
     site.start_spoke()?;
     site.wait_spoke_says("NOTHING IS DONE HERE")?;
     drop(second);
     let killed = Instant::now();
-    let life = Duration::from_secs(u64::from(lease_secs()));
-    wait_says(&site.fleet.spoke_dir("two"), "1 bundle: 1 Applied and Healthy", life * 2)?;
-    ensure!(killed.elapsed() > life / 2, "it took the Lease before it had run out");
-    is_put_right(&site, "c1")
+    let lease_duration = Duration::from_secs(u64::from(lease_secs()));
+    wait_status(&site.fleet.spoke_dir("two"), "1 bundle: 1 Applied and Healthy", lease_duration * 2)?;
+    ensure!(killed.elapsed() > lease_duration / 2, "the Lease was acquired before it expired");
+    check_drift_correction(&site, "c1")
 }
 
-/// The Secrets of the ledger, as a backup has them.
+/// The ledger Secrets as a backup would contain them.
 fn ledger(site: &Site) -> Result<Json> {
     let args = ["get", "secrets", "-n", "drover-system", "-l", "drover.dev/ledger", "-o", "json"];
     let mut list: Json = serde_json::from_str(&site.kubectl(&args)?)?;
-    for one in list["items"].as_array_mut().context("no ledger")? {
-        let metadata = one["metadata"].as_object_mut().unwrap();
+    for item in list["items"].as_array_mut().context("no ledger")? {
+        let metadata = item["metadata"].as_object_mut().unwrap();
         metadata.retain(|key, _| ["name", "namespace", "labels"].contains(&key.as_str()));
     }
     Ok(list)
@@ -123,14 +122,14 @@ fn a_ledger_in_another_cluster_is_not_acted_on() -> Result<()> {
     let clone = Cluster::start(Options::bare("clone"))?;
     clone.kubectl_text(["create", "namespace", "drover-system"], "")?;
     clone.kubectl_text(["create", "-f", "-"], &ledger(&site)?.to_string())?;
-    // With the namespace there, all that is missing is a spoke that acts.
+    // Create the namespace, so that nothing else prevents the spoke from writing.
     clone.kubectl_text(["create", "namespace", "web"], "")?;
-    let dir = copied(&site, "cloned")?;
+    let dir = copy_spoke_dir(&site, "cloned")?;
     site.fleet.kill_hub();
     let spoke = start(&site, &dir, &clone.kubeconfig())?;
-    wait_says(&dir, "the ledger was written in another cluster", fleet::WAIT)?;
+    wait_status(&dir, "the ledger was written in another cluster", fleet::WAIT)?;
 
-    // Nor when the hub is there, which knows the original.
+    // The spoke does not write after the hub returns either, because the hub knows the original cluster.
     site.fleet.start_hub()?;
     site.fleet.wait("the hub refuses the clone", |status| status.to_string().contains("duplicateIdentity"))?;
     let ours = |entry: &&tests_tools::audit::Entry| {
@@ -146,20 +145,20 @@ fn a_ledger_in_another_cluster_is_not_acted_on() -> Result<()> {
 }
 
 #[test]
-fn a_ledger_that_is_gone_is_rebuilt_from_marks_and_what_git_dropped_goes() -> Result<()> {
+fn lost_ledger_is_rebuilt_and_removed_objects_are_pruned() -> Result<()> {
     let mut site = site("rebuilt")?;
     let before = site.kubectl(&["get", "configmaps", "-n", "web", "-o", "jsonpath={.items[*].metadata.uid}"])?;
     site.kill_spoke()?;
     site.kubectl(&["delete", "secrets", "-n", "drover-system", "-l", "drover.dev/ledger"])?;
-    // Meanwhile Git drops two.
+    // Remove two objects from Git while the spoke is down.
     site.remove("web/c8.yaml")?;
     site.remove("web/c9.yaml")?;
-    let commit = site.fleet.repo.commit("two go while nobody is there")?;
-    // With the ledger went what tells the hub that it is the same spoke: an operator says so.
+    let commit = site.fleet.repo.commit("remove two objects while the spoke is down")?;
+    // The ledger held the proof that this is the same spoke, so an operator must run `cluster replace`.
     site.start_spoke()?;
-    site.fleet.wait("the hub asks who this is", |status| status.to_string().contains("duplicateIdentity"))?;
+    site.fleet.wait("the hub reports an identity conflict", |status| status.to_string().contains("duplicateIdentity"))?;
     sys::send_signal(site.fleet.spoke_pid("rebuilt").unwrap(), SIGTERM)?;
-    fleet::wait_for("the Lease is given back", || {
+    fleet::wait_for("the Lease is released", || {
         let args = ["get", "leases", "-n", "drover-system", "-o", "jsonpath={.items[*].spec.holderIdentity}"];
         Ok(site.kubectl(&args)?.is_empty())
     })?;
@@ -169,12 +168,12 @@ fn a_ledger_that_is_gone_is_rebuilt_from_marks_and_what_git_dropped_goes() -> Re
     let kubeconfig = site.cluster.kubeconfig();
     site.join(kubeconfig)?;
     site.fleet.wait_settled(&commit).with_context(|| site.fleet.spoke_log("rebuilt"))?;
-    fleet::wait_for("what Git dropped goes", || {
+    fleet::wait_for("objects removed from Git are pruned", || {
         Ok(site.get("configmap", "c8", "web")?.is_none() && site.get("configmap", "c9", "web")?.is_none())
     })?;
     let after = site.kubectl(&["get", "configmaps", "-n", "web", "-o", "jsonpath={.items[*].metadata.uid}"])?;
     ensure!(after.split(' ').count() == 8, "{after}");
-    ensure!(after.split(' ').all(|uid| before.contains(uid)), "what stays was made anew");
+    ensure!(after.split(' ').all(|uid| before.contains(uid)), "the remaining objects were recreated");
     let inventory = site.spoke(&["inventory"])?;
     let inventory = String::from_utf8_lossy(&inventory.stdout).into_owned();
     ensure!(inventory.matches("ConfigMap").count() == 8, "{inventory}");

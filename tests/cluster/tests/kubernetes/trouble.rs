@@ -1,4 +1,4 @@
-//! What only a real API server can refuse, and what happens while it is away.
+//! Tests how the Kubernetes client classifies errors that only a real API server produces, including outages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,13 +12,13 @@ use tests_cluster::conformance::world::{eventually, failure, kind};
 use tokio::sync::mpsc::unbounded_channel;
 
 #[tokio::test]
-async fn a_quota_that_is_used_up_is_waited_for() {
+async fn exhausted_quota_is_retryable() {
     let world = World::kube("quota").await;
     let hard = json!({"spec": {"hard": {"count/configmaps": "0"}}});
     world.create(&world.manifest("v1", "ResourceQuota", "none", hard)).await;
-    // Until the quota is counted, it refuses everything, as a quota too. What was made before it was known is no matter.
+    // The quota rejects everything until its usage is calculated. Objects created before it takes effect do not matter.
     let tries = AtomicU32::new(0);
-    let refused = eventually("the quota refuses", || async {
+    let refused = eventually("the quota rejects an object", || async {
         let name = format!("a{}", tries.fetch_add(1, Ordering::Relaxed));
         match world.apply(&world.config_map(&name, json!({}))).await {
             Outcome::Failed(failure) => Some(failure),
@@ -53,7 +53,7 @@ async fn forbidden_names_verb_resource_and_account() {
 }
 
 #[tokio::test]
-async fn a_webhook_that_is_away_is_waited_for() {
+async fn unreachable_webhook_is_a_webhook_error() {
     let world = World::kube("webhook").await;
     let hooks = json!({"webhooks": [{
         "name": "away.example.com", "sideEffects": "None", "failurePolicy": "Fail",
@@ -66,7 +66,7 @@ async fn a_webhook_that_is_away_is_waited_for() {
     let configuration = world.manifest(api, "ValidatingWebhookConfiguration", "drover-test", hooks);
     let configuration = world.applied(&configuration).await;
     let manifest = world.config_map("a", json!({}));
-    let refused = eventually("the webhook is asked", || async {
+    let refused = eventually("the webhook is called", || async {
         match world.apply(&manifest).await {
             Outcome::Failed(failure) => Some(failure),
             _ => None,
@@ -80,18 +80,18 @@ async fn a_webhook_that_is_away_is_waited_for() {
 }
 
 #[tokio::test]
-async fn a_server_that_comes_back_is_watched_again() {
+async fn watch_resumes_after_server_restart() {
     let start = || tests_tools::Cluster::start(tests_tools::Options::bare("outage"));
     let mut real = tokio::task::spawn_blocking(start).await.unwrap().unwrap();
     World::install_provider();
     let access = Access::Kubeconfig { path: real.kubeconfig(), context: None };
     let cluster = KubeCluster::connect(&access, real.dir().join("packs")).await.unwrap();
-    let (tell, mut told) = unbounded_channel();
+    let (sender, mut receiver) = unbounded_channel();
     let maps = kind("", "ConfigMap");
-    let sink = Arc::new(move |seen| drop(tell.send(seen)));
+    let sink = Arc::new(move |seen| drop(sender.send(seen)));
     cluster.watch(BTreeMap::from([(maps.clone(), Depth::Metadata)]), sink);
-    assert_eq!(told.recv().await, Some(Observation::Restarted(maps.clone())));
-    assert_eq!(told.recv().await, Some(Observation::Listed(maps.clone())));
+    assert_eq!(receiver.recv().await, Some(Observation::Restarted(maps.clone())));
+    assert_eq!(receiver.recv().await, Some(Observation::Listed(maps.clone())));
 
     let mut real = tokio::task::spawn_blocking(move || {
         real.stop_apiserver();
@@ -99,12 +99,12 @@ async fn a_server_that_comes_back_is_watched_again() {
     })
     .await
     .unwrap();
-    match told.recv().await {
+    match receiver.recv().await {
         Some(Observation::Lost { failure, .. }) => assert_eq!(failure.reason, Reason::Unreachable),
         other => panic!("{other:?}"),
     }
-    let asked = failure(cluster.execute(Op::EnsureNamespace("default".into())).await);
-    assert_eq!(asked.reason, Reason::Unreachable, "{asked}");
+    let error = failure(cluster.execute(Op::EnsureNamespace("default".into())).await);
+    assert_eq!(error.reason, Reason::Unreachable, "{error}");
 
     tokio::task::spawn_blocking(move || {
         real.start_apiserver().unwrap();
@@ -113,7 +113,7 @@ async fn a_server_that_comes_back_is_watched_again() {
     .await
     .unwrap();
     loop {
-        match told.recv().await {
+        match receiver.recv().await {
             Some(Observation::Lost { .. }) => {}
             other => {
                 assert_eq!(other, Some(Observation::Restarted(maps.clone())));
@@ -121,5 +121,5 @@ async fn a_server_that_comes_back_is_watched_again() {
             }
         }
     }
-    assert_eq!(told.recv().await, Some(Observation::Listed(maps)));
+    assert_eq!(receiver.recv().await, Some(Observation::Listed(maps)));
 }

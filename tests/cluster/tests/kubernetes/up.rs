@@ -1,4 +1,4 @@
-//! `drover up`: a fleet in one go, with clusters in memory; how it ends, and that nothing of it stays.
+//! Tests that `drover up` starts a fleet of in-memory clusters, resumes it, and leaves no processes behind.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -10,11 +10,11 @@ use serde_json::Value as Json;
 use tests_tools::fleet::{self, AT_ONCE, Repo, program};
 use tests_tools::{process, sys};
 
-/// Signals by their numbers on Linux.
+/// Linux signal numbers.
 const SIGINT: i32 = 2;
 const SIGKILL: i32 = 9;
 
-/// A run that goes on until it is ended.
+/// A running `drover up` process.
 struct Up {
     child: Child,
     lines: Receiver<String>,
@@ -31,7 +31,7 @@ impl Up {
         let mut command = up(arguments)?;
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut child = process::spawn(command)?;
-        let stdout = child.stdout.take().context("its output is piped")?;
+        let stdout = child.stdout.take().context("stdout is not piped")?;
         let (sender, lines) = channel();
         let read = move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
@@ -44,18 +44,18 @@ impl Up {
         Ok(Self { child, lines })
     }
 
-    /// Takes events up to the first of a kind.
+    /// Reads events up to and including the first of this kind.
     fn until(&mut self, kind: &str) -> Result<Vec<Json>> {
         let mut events: Vec<Json> = Vec::new();
         while events.last().is_none_or(|event| event["kind"] != kind) {
             let line = self.lines.recv_timeout(fleet::WAIT);
-            let line = line.with_context(|| format!("no `{kind}` came: {events:#?}"))?;
+            let line = line.with_context(|| format!("no `{kind}` event was received: {events:#?}"))?;
             events.push(serde_json::from_str(&line).with_context(|| line.clone())?);
         }
         Ok(events)
     }
 
-    fn programs(&self) -> Result<Vec<u32>> {
+    fn child_pids(&self) -> Result<Vec<u32>> {
         Ok(sys::children(self.child.id())?)
     }
 
@@ -65,7 +65,7 @@ impl Up {
     }
 }
 
-/// A process that ended and was reaped, or has only its entry left.
+/// Whether the process has been reaped or is a zombie.
 fn is_gone(pid: u32) -> bool {
     match std::fs::read_to_string(format!("/proc/{pid}/stat")) {
         // The state follows the name, which is in parentheses.
@@ -75,7 +75,7 @@ fn is_gone(pid: u32) -> bool {
 }
 
 fn wait_gone(pids: &[u32]) -> Result<()> {
-    fleet::wait_for("the programs of the run to end", || Ok(pids.iter().all(|pid| is_gone(*pid))))
+    fleet::wait_for("the child processes to exit", || Ok(pids.iter().all(|pid| is_gone(*pid))))
 }
 
 fn drover(dir: &Path, arguments: &[&str]) -> Result<Json> {
@@ -89,38 +89,38 @@ fn clusters(list: &Json) -> Vec<Json> {
 }
 
 #[test]
-fn a_fleet_settles_and_ends_and_goes_on_where_it_ended() -> Result<()> {
+fn fleet_settles_stops_and_resumes() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let dir = folder.path().join("fleet");
-    let arguments = ["--dir", dir.to_str().context("a temporary folder is UTF-8")?];
+    let arguments = ["--dir", dir.to_str().context("the temporary path is not UTF-8")?];
 
     // The first run, ended by Ctrl-C.
     let mut run = Up::start(&arguments)?;
     let events = run.until("settled")?;
     let changed = |event: &&Json| event["kind"] == "bundle_changed";
-    // What waits for its turn has no commit yet.
+    // A bundle that is waiting for its wave has no commit yet.
     let named = |event: &Json| event["commit"].as_str().is_some_and(|commit| commit.len() == 40);
     ensure!(events.iter().filter(changed).all(|event| named(event) || event["sync"] == "Pending"), "{events:#?}");
     let connected = events.iter().filter(|event| event["kind"] == "cluster_connected").count();
     ensure!(connected == 6, "{connected} clusters connected");
-    let programs = run.programs()?;
-    ensure!(programs.len() == 7, "a hub and six spokes: {programs:?}");
+    let children = run.child_pids()?;
+    ensure!(children.len() == 7, "a hub and six spokes: {children:?}");
     let second = fleet::run(up(&arguments)?);
     ensure!(second.is_err_and(|error| error.to_string().contains("another `drover up`")), "two runs share a folder");
     ensure!(run.end(SIGINT)? == Some(0));
-    ensure!(programs.iter().all(|pid| is_gone(*pid)), "something outlived the run");
+    ensure!(children.iter().all(|pid| is_gone(*pid)), "a child process outlived drover up");
 
-    // The second sends nothing again; killed, it takes all along.
+    // The second run resends nothing. Killing it also stops its child processes.
     let mut run = Up::start(&arguments)?;
     run.until("settled")?;
     for cluster in clusters(&drover(&dir, &["get", "clusters"])?) {
         ensure!(cluster["connected"] == true && cluster["sent_delta_bytes"] == 0, "{cluster}");
     }
-    let programs = run.programs()?;
+    let children = run.child_pids()?;
     run.end(SIGKILL)?;
-    wait_gone(&programs)?;
+    wait_gone(&children)?;
 
-    // The third brings a commit that was made meanwhile, and ends by itself.
+    // The third run applies a new commit and exits once the fleet has settled.
     let source = dir.join("source");
     let file = source.join("storefront/config.yaml");
     std::fs::write(&file, std::fs::read_to_string(&file)?.replace("Welcome", "Hello"))?;
@@ -159,14 +159,14 @@ data: {text: hello}
 ";
 
 #[test]
-fn a_source_without_clusters_gets_local_ones_and_a_defect_is_a_reason() -> Result<()> {
+fn creates_local_clusters_and_reports_defects() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let repo = Repo::new(folder.path().join("repo"))?;
     repo.write("rollout.drover.yaml", AT_ONCE)?;
     repo.write("drover.yaml", LOCAL)?;
     repo.write("hello.yaml", HELLO)?;
     repo.commit("hello")?;
-    let source = repo.dir().to_str().context("a temporary folder is UTF-8")?.to_owned();
+    let source = repo.dir().to_str().context("the temporary path is not UTF-8")?.to_owned();
     let dir = folder.path().join("fleet");
     let mut run = Up::start(&["--source", &source, "--clusters", "2", "--dir", dir.to_str().context("UTF-8")?])?;
     run.until("settled")?;
@@ -178,7 +178,7 @@ fn a_source_without_clusters_gets_local_ones_and_a_defect_is_a_reason() -> Resul
     repo.write("hello.yaml", "kind: ConfigMap\n")?;
     repo.commit("broken")?;
     let events = run.until("defect")?;
-    let defect = events.last().context("there is one")?;
+    let defect = events.last().context("no event was received")?;
     ensure!(defect["message"].as_str().is_some_and(|message| message.starts_with("hello.yaml:1: ")), "{defect}");
     ensure!(run.end(SIGINT)? == Some(0));
 

@@ -1,5 +1,5 @@
-//! A bundle that is more than the cluster's part of the ledger takes: what is beyond lies on the
-//! volume, and if that is lost the hub sends it again and nothing is deleted.
+//! Tests a bundle too large for the in-cluster ledger. Its content is stored on the spoke's volume; if the volume is
+//! lost, the hub resends the content and nothing is deleted.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use tests_cluster::site::{Site, config_map};
 use tests_tools::Options;
 use tests_tools::fleet::wait_for;
 
-/// Enough ConfigMaps that 8 MiB do not hold them, compressed to the four bits of their hex digits.
+/// Enough ConfigMaps to exceed 8 MiB even when compressed to four bits per hex digit.
 const LARGE: usize = 22;
 const LARGE_BYTES: usize = 800 * 1024;
 
@@ -37,19 +37,19 @@ fn files(site: &Site) -> usize {
 fn uids(site: &Site) -> Result<Vec<String>> {
     let list: Json = serde_json::from_str(&site.kubectl(&["get", "configmaps", "-n", "large", "-o", "json"])?)?;
     let items = list["items"].as_array().cloned().unwrap_or_default();
-    Ok(items.iter().map(|one| format!("{}{}", one["metadata"]["name"], one["metadata"]["uid"])).collect())
+    Ok(items.iter().map(|item| format!("{}{}", item["metadata"]["name"], item["metadata"]["uid"])).collect())
 }
 
-/// Bytes of the ledger's Secrets, as they lie in the cluster.
+/// The encoded size of the ledger Secrets.
 fn ledger_bytes(site: &Site) -> Result<usize> {
     let list = site.kubectl(&["get", "secrets", "-n", "drover-system", "-o", "json"])?;
     let list: Json = serde_json::from_str(&list)?;
-    let data = list["items"].as_array().unwrap().iter().filter_map(|one| one["data"]["body"].as_str());
+    let data = list["items"].as_array().unwrap().iter().filter_map(|item| item["data"]["body"].as_str());
     Ok(data.map(str::len).sum())
 }
 
 #[test]
-fn what_the_cluster_has_no_room_for_lies_on_the_volume_and_comes_again_from_the_hub() -> Result<()> {
+fn oversized_bundle_is_stored_on_the_volume_and_resent_if_lost() -> Result<()> {
     let mut site = Site::joined(Options::bare("large"))?;
     site.bundle("large", "  namespace: large\n")?;
     for at in 0..LARGE {
@@ -59,43 +59,46 @@ fn what_the_cluster_has_no_room_for_lies_on_the_volume_and_comes_again_from_the_
     site.write("small/one.yaml", &config_map("one", "1"))?;
     site.settle("a large bundle and a small one")?;
     ensure!(files(&site) == 1, "{} files", files(&site));
-    ensure!(ledger_bytes(&site)? < limits::LEDGER_CLUSTER_BYTES_MAX / 8, "the cluster has it, too");
+    ensure!(
+        ledger_bytes(&site)? < limits::LEDGER_CLUSTER_BYTES_MAX / 8,
+        "the large bundle is also stored in the cluster"
+    );
     let before = uids(&site)?;
     ensure!(before.len() == LARGE, "{before:?}");
 
-    // With the folder there, a restart needs no hub.
+    // With the packs folder intact, the spoke restarts without a hub.
     site.kill_spoke()?;
     site.fleet.kill_hub();
     site.start_spoke()?;
     site.kubectl(&["delete", "configmap", "c3", "-n", "large"])?;
-    site.wait_object("it is made again", ("configmap", "c3", "large"), |found| found.is_some())?;
+    site.wait_object("the object is recreated", ("configmap", "c3", "large"), |found| found.is_some())?;
     let before = uids(&site)?;
 
-    // Without it, what is there stays; the hub brings the content back.
+    // Without the folder, live objects are kept and the hub resends the content.
     let name = site.name().to_owned();
     site.fleet.kill_spoke(&name);
     std::fs::remove_dir_all(packs(&site))?;
-    let mark = site.cluster.audit()?.len();
+    let audit_offset = site.cluster.audit()?.len();
     site.start_spoke()?;
     site.wait_spoke_says("Lost")?;
     site.fleet.start_hub()?;
     wait_for("the pack is back", || Ok(files(&site) == 1))?;
     site.wait_spoke_says("2 bundles: 2 Applied and Healthy")?;
-    ensure!(uids(&site)? == before, "an object was deleted or made anew");
+    ensure!(uids(&site)? == before, "an object was deleted or recreated");
     let audit = site.cluster.audit()?;
-    let deleted: Vec<_> = audit.iter().skip(mark).filter(|one| one.verb == "delete").collect();
+    let deleted: Vec<_> = audit.iter().skip(audit_offset).filter(|item| item.verb == "delete").collect();
     ensure!(deleted.is_empty(), "{deleted:#?}");
 
-    // Other content takes the file's place, and its end takes the file along.
+    // New content replaces the pack file, and the file is deleted once it is no longer needed.
     site.write("large/0.yaml", &config_map("c0", &noise(LARGE)))?;
     site.settle("a change")?;
-    ensure!(files(&site) == 1, "the old file stays");
+    ensure!(files(&site) == 1, "the old pack file was not deleted");
     for at in 1..LARGE {
         site.remove(&format!("large/{at}.yaml"))?;
     }
-    site.fleet.repo.commit("nearly all goes")?;
-    site.fleet.wait("the guard holds it", |status| status.to_string().contains("\"kind\":\"guard\""))?;
+    site.fleet.repo.commit("remove all but one object")?;
+    site.fleet.wait("the guard holds the deletion", |status| status.to_string().contains("\"kind\":\"guard\""))?;
     site.fleet.drover(&["rollout", "approve", "main/large", "--deletions", "--reason", "meant"])?;
-    wait_for("the file goes", || Ok(files(&site) == 0))?;
-    wait_for("the objects go", || Ok(uids(&site)?.len() == 1))
+    wait_for("the pack file is deleted", || Ok(files(&site) == 0))?;
+    wait_for("the objects are deleted", || Ok(uids(&site)?.len() == 1))
 }
