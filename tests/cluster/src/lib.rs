@@ -2,8 +2,8 @@
 //!
 //! [`conformance`] defines the behaviour that both the in-memory cluster and a real API server must have.
 
-pub mod callee;
 pub mod conformance;
+pub mod https_server;
 pub mod proxy;
 pub mod shell;
 pub mod site;

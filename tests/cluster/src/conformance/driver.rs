@@ -177,8 +177,7 @@ impl Driver {
             if let Some(found) = self.reports.get(bundle).and_then(&mut predicate) {
                 return found;
             }
-            let wait =
-                self.wake.map_or(TIMEOUT, |at| Duration::from_millis(at.saturating_sub(self.now().mono_millis)));
+            let wait = self.wake.map_or(TIMEOUT, |at| Duration::from_millis(at.saturating_sub(self.now().mono_millis)));
             tokio::select! {
                 event = self.receiver.recv() => self.step(event.unwrap()),
                 () = tokio::time::sleep(wait) => self.step(Event::Tick),

@@ -9,6 +9,7 @@
     reason = "every case is a test: it fails by panicking, and its name documents it"
 )]
 
+pub mod annotations;
 pub mod apply;
 pub mod contents;
 pub mod day_two;
@@ -18,12 +19,11 @@ pub mod lifecycle;
 pub mod lists;
 pub mod manifests;
 pub mod ownership;
-pub mod refusals;
 pub mod spoke;
 pub mod storage;
 pub mod takeover;
+pub mod validation;
 pub mod watch;
-pub mod wishes;
 pub mod workloads;
 pub mod world;
 
@@ -55,16 +55,16 @@ macro_rules! conformance_cases {
             lists: omitted_container_is_removed
             lists: atomic_lists_are_replaced
             lists: duplicate_list_key_is_rejected
-            refusals: rejects_incomplete_workloads
-            refusals: rejects_unknown_and_mistyped_fields
-            refusals: rejects_out_of_range_values
+            validation: rejects_incomplete_workloads
+            validation: rejects_unknown_and_mistyped_fields
+            validation: rejects_out_of_range_values
             refusals: rejects_invalid_base64
-            refusals: rejects_oversized_values
-            refusals: null_fields_are_omitted
-            refusals: rejects_invalid_names_and_labels
-            refusals: rejects_changes_to_immutable_fields
-            refusals: rejects_missing_namespace_or_name
-            refusals: errors_never_contain_secret_values
+            validation: rejects_oversized_values
+            validation: null_fields_are_omitted
+            validation: rejects_invalid_names_and_labels
+            validation: rejects_changes_to_immutable_fields
+            validation: rejects_missing_namespace_or_name
+            validation: errors_never_contain_secret_values
             lifecycle: delete_requires_matching_uid
             lifecycle: delete_requires_matching_resource_version
             lifecycle: deleting_missing_object_succeeds
@@ -102,16 +102,16 @@ macro_rules! conformance_cases {
             takeover: orphaning_removes_owner_labels
             takeover: lost_ledger_is_rebuilt_from_owner_labels
             takeover: restart_does_not_reapply
-            wishes: hook_runs_once_and_is_deleted
-            wishes: keep_policy_orphans_the_object
-            wishes: prune_confirm_waits_for_approval
-            wishes: prune_first_deletes_before_applying
-            wishes: create_only_object_is_never_updated
-            wishes: replace_annotation_recreates_immutable_object
-            wishes: reconcile_disabled_stops_updates_and_deletion
-            wishes: an_ignored_field_is_set_once_and_left_to_others
-            wishes: autoscaler_owns_replicas
-            wishes: webhook_waits_for_its_service_endpoint
+            annotations: hook_runs_once_and_is_deleted
+            annotations: keep_policy_orphans_the_object
+            annotations: prune_confirm_waits_for_approval
+            annotations: prune_first_deletes_before_applying
+            annotations: create_only_object_is_never_updated
+            annotations: replace_annotation_recreates_immutable_object
+            annotations: reconcile_disabled_stops_updates_and_deletion
+            annotations: an_ignored_field_is_set_once_and_left_to_others
+            annotations: autoscaler_owns_replicas
+            annotations: webhook_waits_for_its_service_endpoint
             spoke: drift_correction_records_an_event
             helm_hooks: hooks_run_in_the_phase_of_an_install_or_upgrade
             helm_hooks: hook_service_account_is_recreated_for_each_run

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use serde_json::{Value as Json, json};
-use tests_cluster::callee;
+use tests_cluster::https_server;
 use tests_cluster::site::{Site, admin_config, config_map};
 use tests_tools::{Options, fleet};
 
@@ -19,7 +19,7 @@ fn review(review: &Json) -> (u16, Json) {
 }
 
 fn install_webhook(site: &Site) -> Result<()> {
-    let port = callee::serve(&site.cluster, review)?;
+    let port = https_server::serve(&site.cluster, review)?;
     let authority = &admin_config(&site.cluster)?["clusters"][0]["cluster"]["certificate-authority-data"];
     let configuration = json!({
         "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",

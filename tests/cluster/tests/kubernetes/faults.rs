@@ -1,8 +1,8 @@
 //! Tests that a spoke reports API server faults and recovers from them: outages, latency, quotas, rejections and
 //! throttling.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -217,9 +217,11 @@ fn lost_responses_create_no_duplicates(proxied: &Behind) -> Result<()> {
 /// The dry run succeeds and only the real write is rejected.
 fn rejected_write_blocks_later_stages(proxied: &Behind) -> Result<()> {
     let site = &proxied.site;
-    proxied.set_fault(|request| match request.is_write() && request.path.contains("/namespaces/refused/configmaps/c3") {
-        true => Verdict::Answer(status(422, "Invalid", "ConfigMap \"c3\" is invalid: data: nobody likes it", "")),
-        false => Verdict::Pass,
+    proxied.set_fault(|request| {
+        match request.is_write() && request.path.contains("/namespaces/refused/configmaps/c3") {
+            true => Verdict::Answer(status(422, "Invalid", "ConfigMap \"c3\" is invalid: data: nobody likes it", "")),
+            false => Verdict::Pass,
+        }
     });
     let workload = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\nspec:\n  selector: {matchLabels: {app: web}}\n  template:\n    \
                     metadata: {labels: {app: web}}\n    spec: {containers: [{name: run, image: registry.example/run}]}\n";

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
-use tests_cluster::callee;
+use tests_cluster::https_server;
 use tests_cluster::site::{Site, config_map};
 use tests_tools::audit::Entry;
 use tests_tools::{Options, fleet};
@@ -134,15 +134,27 @@ fn stages_are_applied_in_order(site: &Site) -> Result<()> {
     // Ordering by kind only waits until the Deployment exists. An explicit order number also waits for its health.
     fleet::wait_for("the Widget to be created", || Ok(requests_since(site, audit_offset, is_created)?.len() >= 6))?;
     site.wait_explained("main/staged", &["Deployment.apps staged/hook", "0 of 1 replicas"])?;
-    ensure!(requests_since(site, audit_offset, is_created)? == COMING[..6], "{:?}", requests_since(site, audit_offset, is_created)?);
+    ensure!(
+        requests_since(site, audit_offset, is_created)? == COMING[..6],
+        "{:?}",
+        requests_since(site, audit_offset, is_created)?
+    );
     uncordon(site)?;
 
     // The webhook's Service has no endpoint yet.
     site.wait_explained("main/staged", &["waits for an endpoint of Service staged/hook"])?;
-    ensure!(requests_since(site, audit_offset, is_created)? == COMING[..8], "{:?}", requests_since(site, audit_offset, is_created)?);
+    ensure!(
+        requests_since(site, audit_offset, is_created)? == COMING[..8],
+        "{:?}",
+        requests_since(site, audit_offset, is_created)?
+    );
     site.kubectl(&["label", "pods", "-n", "staged", "-l", "app=hook", "answers=yes"])?;
     site.fleet.wait_settled(&commit).with_context(|| site.fleet.spoke_log(site.name()))?;
-    ensure!(requests_since(site, audit_offset, is_created)? == COMING, "{:?}", requests_since(site, audit_offset, is_created)?);
+    ensure!(
+        requests_since(site, audit_offset, is_created)? == COMING,
+        "{:?}",
+        requests_since(site, audit_offset, is_created)?
+    );
     Ok(())
 }
 
@@ -275,7 +287,7 @@ fn a_bundle_waits_for_another(site: &Site) -> Result<()> {
 /// Another CRD uses the same short name, so the API server does not establish this one.
 fn a_definition_must_be_established(site: &Site) -> Result<()> {
     let definition = |kind: &str| {
-        let named = super::killed::DEFINITION.replace("singular: widget", "shortNames: [gg]");
+        let named = super::spoke_crash::DEFINITION.replace("singular: widget", "shortNames: [gg]");
         named.replace("Widget", kind).replace("widget", &kind.to_lowercase())
     };
     site.cluster.kubectl_text(["create", "-f", "-"], &definition("Gizmo"))?;
@@ -287,10 +299,18 @@ fn a_definition_must_be_established(site: &Site) -> Result<()> {
     let commit = site.fleet.repo.commit("a definition whose short name is taken")?;
     site.wait_explained("main/defined", &["gadgets.example.com", "is already in use"])?;
     let expected = ["customresourcedefinitions gadgets.example.com", "configmaps after", "gadgets one"];
-    ensure!(requests_since(site, audit_offset, is_created)? == expected[..1], "{:?}", requests_since(site, audit_offset, is_created)?);
+    ensure!(
+        requests_since(site, audit_offset, is_created)? == expected[..1],
+        "{:?}",
+        requests_since(site, audit_offset, is_created)?
+    );
     site.kubectl(&["delete", "crd", "gizmos.example.com"])?;
     site.fleet.wait_settled(&commit).with_context(|| site.fleet.spoke_log(site.name()))?;
-    ensure!(requests_since(site, audit_offset, is_created)? == expected, "{:?}", requests_since(site, audit_offset, is_created)?);
+    ensure!(
+        requests_since(site, audit_offset, is_created)? == expected,
+        "{:?}",
+        requests_since(site, audit_offset, is_created)?
+    );
     Ok(())
 }
 
@@ -337,9 +357,15 @@ fn helm_hooks_run_once_per_version(site: &mut Site) -> Result<()> {
         let audit_offset = site.cluster.audit()?.len();
         site.write("hooked/all.yaml", &hooked(version))?;
         let commit = site.fleet.repo.commit("hooks around a workload")?;
-        fleet::wait_for("the workload to be applied", || Ok(requests_since(site, audit_offset, is_written)?.len() >= 3))?;
+        fleet::wait_for("the workload to be applied", || {
+            Ok(requests_since(site, audit_offset, is_written)?.len() >= 3)
+        })?;
         site.wait_explained("main/hooked", &["Deployment.apps hooked/web"])?;
-        ensure!(requests_since(site, audit_offset, is_written)? == expected[..3], "{:?}", requests_since(site, audit_offset, is_written)?);
+        ensure!(
+            requests_since(site, audit_offset, is_written)? == expected[..3],
+            "{:?}",
+            requests_since(site, audit_offset, is_written)?
+        );
         site.kubectl(&["label", "node", "node-1", &format!("runs-{version}=web")])?;
         site.fleet.wait_settled(&commit).with_context(|| site.fleet.spoke_log(site.name()))?;
         let jobs = ["get", "jobs", "-n", "hooked", "-o", "name"];
@@ -357,7 +383,11 @@ fn helm_hooks_run_once_per_version(site: &mut Site) -> Result<()> {
                 .lines()
                 .any(|line| line.split_whitespace().take(3).eq(["main/hooked", "Applied", "Healthy"])))
         })?;
-        ensure!(requests_since(site, audit_offset, is_written)? == expected, "{:?}", requests_since(site, audit_offset, is_written)?);
+        ensure!(
+            requests_since(site, audit_offset, is_written)? == expected,
+            "{:?}",
+            requests_since(site, audit_offset, is_written)?
+        );
     }
     Ok(())
 }
@@ -366,7 +396,7 @@ fn helm_hooks_run_once_per_version(site: &mut Site) -> Result<()> {
 fn an_api_service_must_be_available(site: &Site) -> Result<()> {
     let is_ready = Arc::<AtomicBool>::default();
     let ready = is_ready.clone();
-    let port = callee::serve(&site.cluster, move |_| {
+    let port = https_server::serve(&site.cluster, move |_| {
         let group = "more.example.com/v1";
         let kinds = json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": group, "resources": []});
         (if ready.load(Ordering::Relaxed) { 200 } else { 503 }, kinds)

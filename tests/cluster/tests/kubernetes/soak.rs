@@ -15,7 +15,7 @@ fn soak_restarts_when_a_workload_loses_its_pod() -> Result<()> {
     let policy = format!("kind: RolloutPolicy\nmetadata: {{name: slow}}\nspec: {{waves: [{{soak: {SOAK_SECS}s}}]}}\n");
     site.write("slow.drover.yaml", &format!("apiVersion: drover.dev/v1alpha1\n{policy}"))?;
     site.bundle("web", "  namespace: shop\n  rollout: slow\n")?;
-    site.write("web/all.yaml", &super::killed::deployment("web", 1))?;
+    site.write("web/all.yaml", &super::spoke_crash::deployment("web", 1))?;
     site.settle("a workload")?;
     let soaked_secs = || -> Result<Option<u64>> {
         let shown: Json = serde_json::from_str(&site.fleet.drover(&["rollout", "describe", "web", "-o", "json"])?)?;

@@ -70,7 +70,12 @@ pub async fn rejects_out_of_range_values(world: &World) {
     assert_invalid(world, &with(world.deployment("d", json!({})), "/spec/replicas", json!(-1)), "spec.replicas").await;
     assert_invalid(world, &world.config_map("a", json!({"a/b": "1"})), "data").await;
     let claim = json!({"resources": {"requests": {"storage": "1Gi"}}});
-    assert_invalid(world, &world.manifest("v1", "PersistentVolumeClaim", "c", json!({"spec": claim})), "spec.accessModes").await;
+    assert_invalid(
+        world,
+        &world.manifest("v1", "PersistentVolumeClaim", "c", json!({"spec": claim})),
+        "spec.accessModes",
+    )
+    .await;
 }
 
 pub async fn rejects_invalid_base64(world: &World) {

@@ -156,7 +156,8 @@ fn lost_ledger_is_rebuilt_and_removed_objects_are_pruned() -> Result<()> {
     let commit = site.fleet.repo.commit("remove two objects while the spoke is down")?;
     // The ledger held the proof that this is the same spoke, so an operator must run `cluster replace`.
     site.start_spoke()?;
-    site.fleet.wait("the hub reports an identity conflict", |status| status.to_string().contains("duplicateIdentity"))?;
+    site.fleet
+        .wait("the hub reports an identity conflict", |status| status.to_string().contains("duplicateIdentity"))?;
     sys::send_signal(site.fleet.spoke_pid("rebuilt").unwrap(), SIGTERM)?;
     fleet::wait_for("the Lease is released", || {
         let args = ["get", "leases", "-n", "drover-system", "-o", "jsonpath={.items[*].spec.holderIdentity}"];

@@ -226,7 +226,8 @@ fn crd_can_be_recreated_with_another_scope(site: &Site) -> Result<()> {
         site.write("scope/widget.yaml", "apiVersion: example.com/v1\nkind: Widget\nmetadata: {name: one}\n")?;
         let commit = site.fleet.repo.commit(scope)?;
         site.wait_sync("main/scope", "Waiting")?;
-        site.cluster.kubectl_text(["create", "-f", "-"], &super::killed::DEFINITION.replace("Namespaced", scope))?;
+        site.cluster
+            .kubectl_text(["create", "-f", "-"], &super::spoke_crash::DEFINITION.replace("Namespaced", scope))?;
         site.fleet.wait_settled(&commit)?;
         // Use a raw request, because kubectl also caches scopes.
         let exists = || site.kubectl(&["get", "--raw", &format!("/apis/example.com/v1/{path}/one")]).is_ok();

@@ -44,7 +44,8 @@ fn restored_cluster_converges_to_git() -> Result<()> {
 
     // Restore while the spoke runs. The hub detects that the state differs from the last session.
     site.cluster.put_back(Some(&backup))?;
-    site.fleet.wait("the hub reports an identity conflict", |status| status.to_string().contains("duplicateIdentity"))?;
+    site.fleet
+        .wait("the hub reports an identity conflict", |status| status.to_string().contains("duplicateIdentity"))?;
     Ok(())
 }
 
@@ -70,7 +71,8 @@ fn reinstalled_cluster_gets_no_writes_until_approved() -> Result<()> {
     // Reinstall while the spoke runs, so that it sees all its objects disappear.
     let audit_offset = site.cluster.audit()?.len();
     site.cluster.put_back(None)?;
-    site.fleet.wait("the hub reports an identity conflict", |status| status.to_string().contains("reinstalled or cloned"))?;
+    site.fleet
+        .wait("the hub reports an identity conflict", |status| status.to_string().contains("reinstalled or cloned"))?;
     ensure!(written(&site, audit_offset)?.is_empty(), "{:#?}", written(&site, audit_offset)?);
 
     // Reinstall while the spoke is stopped, and create an unrelated object with the same name.

@@ -52,8 +52,7 @@ fn last_owner_deletes_shared_object_unless_it_has_foreign_contents(site: &Site) 
     let mut uids = Vec::new();
     for object in BOTH {
         // The first bundle updates the annotation once the second has been applied.
-        let has_both_owners =
-            |found: Option<&Json>| found.is_some_and(|item| owners(item) == ["main/one", "main/two"]);
+        let has_both_owners = |found: Option<&Json>| found.is_some_and(|item| owners(item) == ["main/one", "main/two"]);
         site.wait_object("both bundles are listed as owners", object, has_both_owners)?;
         uids.push(site.object(object.0, object.1, "")?["metadata"]["uid"].clone());
     }
