@@ -78,7 +78,7 @@ pub async fn rejects_out_of_range_values(world: &World) {
     .await;
 }
 
-pub async fn rejects_invalid_base64(world: &World) {
+pub async fn rejects_badly_encoded_bytes(world: &World) {
     let with_bytes = |name: &str, field: &str, text: &str| {
         let kind = if field == "data" { "Secret" } else { "ConfigMap" };
         let mut manifest = world.manifest("v1", kind, name, json!({}));

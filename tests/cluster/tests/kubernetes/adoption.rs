@@ -143,7 +143,7 @@ struct Tool {
     plural: &'static str,
     manager: &'static str,
     /// The tracking metadata that the tool adds for `tools/shop`.
-    mark: &'static str,
+    tracking_metadata: &'static str,
     /// The tool's name in the spoke's message.
     named: &'static str,
 }
@@ -157,7 +157,7 @@ const TOOLS: [(&str, Tool); 2] = [
             kind: "Application",
             plural: "applications",
             manager: "argocd-controller",
-            mark: r#"{"annotations": {"argocd.argoproj.io/tracking-id": "tools_shop:apps/Deployment:argo/argo"}}"#,
+            tracking_metadata: r#"{"annotations": {"argocd.argoproj.io/tracking-id": "tools_shop:apps/Deployment:argo/argo"}}"#,
             named: "Argo CD application tools/shop",
         },
     ),
@@ -169,7 +169,7 @@ const TOOLS: [(&str, Tool); 2] = [
             kind: "Kustomization",
             plural: "kustomizations",
             manager: "kustomize-controller",
-            mark: r#"{"labels": {"kustomize.toolkit.fluxcd.io/name": "shop", "kustomize.toolkit.fluxcd.io/namespace": "tools"}}"#,
+            tracking_metadata: r#"{"labels": {"kustomize.toolkit.fluxcd.io/name": "shop", "kustomize.toolkit.fluxcd.io/namespace": "tools"}}"#,
             named: "Flux Kustomization tools/shop",
         },
     ),
@@ -177,7 +177,7 @@ const TOOLS: [(&str, Tool); 2] = [
 
 /// Creates the tool's CRD, its Application or Kustomization, and objects with its tracking metadata.
 fn install(site: &Site, name: &str, tool: &Tool) -> Result<()> {
-    let Tool { group, version, kind, plural, manager, mark, .. } = tool;
+    let Tool { group, version, kind, plural, manager, tracking_metadata, .. } = tool;
     let definition = format!(
         r#"
 apiVersion: apiextensions.k8s.io/v1
@@ -198,7 +198,7 @@ spec:
     site.kubectl(&["create", "namespace", name])?;
     let apply = ["apply", "--server-side", "-n", name, "--field-manager", manager, "-f", "-"];
     site.cluster.kubectl_text(apply, &manifests(name, "", true))?;
-    let patch = format!("{{\"metadata\": {mark}}}");
+    let patch = format!("{{\"metadata\": {tracking_metadata}}}");
     for object in ["deployment", "service"] {
         site.kubectl(&["patch", object, name, "-n", name, "--field-manager", manager, "-p", &patch])?;
     }

@@ -155,8 +155,8 @@ fn has_left(site: &Site) -> Result<()> {
     left.with_context(|| site.fleet.spoke_log(site.name()))?;
     // Only the empty ledger root remains.
     fleet::wait_for("the spoke has cleared its state", || {
-        let there = spoke_json(site, &["status"])?;
-        Ok(there["hub"]["id"] == "" && there["bundles"].as_array().is_some_and(Vec::is_empty))
+        let spoke_status = spoke_json(site, &["status"])?;
+        Ok(spoke_status["hub"]["id"] == "" && spoke_status["bundles"].as_array().is_some_and(Vec::is_empty))
     })?;
     ensure!(ledger(site)?.len() == 1, "{:?}", ledger(site)?);
     Ok(())
@@ -226,7 +226,7 @@ fn removal_with_delete_objects_deletes_everything(site: &Site) -> Result<()> {
     }
     has_left(site)?;
     for (kind, name, namespace) in WEB {
-        ensure!(site.get(kind, name, namespace)?.is_none(), "{kind} {name} is still there");
+        ensure!(site.get(kind, name, namespace)?.is_none(), "{kind} {name} is still spoke_status");
     }
     let gone: Vec<_> = writes(site, audit_offset)?.into_iter().map(|item| (item.verb, item.resource)).collect();
     let expected = ["deployments", "services", "configmaps", "namespaces"];

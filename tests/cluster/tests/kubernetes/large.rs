@@ -86,8 +86,8 @@ spec:
 "
         );
         for field in 0..fields {
-            let words = description(&mut seed, 800);
-            writeln!(text, "              field{field}: {{type: string, description: \"{words}\"}}")?;
+            let filler = description(&mut seed, 800);
+            writeln!(text, "              field{field}: {{type: string, description: \"{filler}\"}}")?;
         }
         site.write(&format!("defined/definition{at}.yaml"), &text)?;
         *size = text.len();
@@ -193,8 +193,8 @@ fn defective_bundle_is_never_sent(site: &Site) -> Result<()> {
     let defect = &defects[0];
     ensure!(defects.as_array().is_some_and(|all| all.len() == 1), "{defects}");
     ensure!(defect["file"] == "defective/all.yaml" && defect["line"] == 15, "{defect}");
-    let words = defect["message"].as_str().unwrap_or_default();
-    ensure!(words.contains("env has name SAME twice, first in line 13"), "{defect}");
+    let message = defect["message"].as_str().unwrap_or_default();
+    ensure!(message.contains("env has name SAME twice, first in line 13"), "{defect}");
     let seen: Vec<_> = spoke_requests(site)?.into_iter().filter(|item| item.uri.contains("defective")).collect();
     ensure!(seen.is_empty(), "{seen:#?}");
     Ok(())

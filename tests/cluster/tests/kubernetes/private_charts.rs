@@ -105,12 +105,12 @@ impl Registry {
         let output = self.lock(source, with_credentials)?;
         ensure!(!output.status.success(), "drover lock should have failed");
         ensure!(!source.join("drover.lock").exists(), "drover.lock was written despite the failure");
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         ensure!(
-            !said.contains(self.gitea.token()) && !said.contains("of-no-use"),
+            !stderr.contains(self.gitea.token()) && !stderr.contains("of-no-use"),
             "the error output contains the token"
         );
-        Ok(said)
+        Ok(stderr)
     }
 }
 
@@ -119,8 +119,8 @@ fn helm() -> Result<Command> {
 }
 
 fn ensure_success(output: &Output) -> Result<()> {
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{stderr}");
     Ok(())
 }
 
@@ -134,23 +134,23 @@ fn private_charts_are_pinned_and_followed() -> Result<()> {
 
     // Missing, unknown and invalid credentials all fail.
     declare("lookup: refuse")?;
-    let said = registry.lock_error(fleet.repo.dir(), true)?;
+    let stderr = registry.lock_error(fleet.repo.dir(), true)?;
     ensure!(
-        said.contains("cannot be fetched")
-            && said.contains("ca.pem")
-            && said.contains("`credentials: NAME` beside oci"),
-        "{said}"
+        stderr.contains("cannot be fetched")
+            && stderr.contains("ca.pem")
+            && stderr.contains("`credentials: NAME` beside oci"),
+        "{stderr}"
     );
     declare("credentials: charts")?;
-    let said = registry.lock_error(fleet.repo.dir(), false)?;
-    ensure!(said.contains("needs credentials charts") && said.contains("--credentials-dir"), "{said}");
+    let stderr = registry.lock_error(fleet.repo.dir(), false)?;
+    ensure!(stderr.contains("needs credentials charts") && stderr.contains("--credentials-dir"), "{stderr}");
     declare("credentials: absent")?;
-    let said = registry.lock_error(fleet.repo.dir(), true)?;
-    ensure!(said.contains("/absent") && said.contains("no such folder"), "{said}");
+    let stderr = registry.lock_error(fleet.repo.dir(), true)?;
+    ensure!(stderr.contains("/absent") && stderr.contains("no such folder"), "{stderr}");
     registry.credentials("wrong", "of-no-use")?;
     declare("credentials: wrong")?;
-    let said = registry.lock_error(fleet.repo.dir(), true)?;
-    ensure!(said.contains("refuses credentials wrong (") && said.contains("user and token"), "{said}");
+    let stderr = registry.lock_error(fleet.repo.dir(), true)?;
+    ensure!(stderr.contains("refuses credentials wrong (") && stderr.contains("user and token"), "{stderr}");
 
     declare("credentials: charts")?;
     ensure_success(&registry.lock(fleet.repo.dir(), true)?)?;
