@@ -58,7 +58,7 @@ macro_rules! conformance_cases {
             validation: rejects_incomplete_workloads
             validation: rejects_unknown_and_mistyped_fields
             validation: rejects_out_of_range_values
-            refusals: rejects_badly_encoded_bytes
+            validation: rejects_badly_encoded_bytes
             validation: rejects_oversized_values
             validation: null_fields_are_omitted
             validation: rejects_invalid_names_and_labels

@@ -226,7 +226,7 @@ fn removal_with_delete_objects_deletes_everything(site: &Site) -> Result<()> {
     }
     has_left(site)?;
     for (kind, name, namespace) in WEB {
-        ensure!(site.get(kind, name, namespace)?.is_none(), "{kind} {name} is still spoke_status");
+        ensure!(site.get(kind, name, namespace)?.is_none(), "{kind} {name} still exists");
     }
     let gone: Vec<_> = writes(site, audit_offset)?.into_iter().map(|item| (item.verb, item.resource)).collect();
     let expected = ["deployments", "services", "configmaps", "namespaces"];
