@@ -1,39 +1,39 @@
-//! What must hold with real API servers, and with the programs as people run them. One program has all of it, so that tests
-//! which wait for a cluster run beside each other.
+//! End-to-end tests with real API servers and the Drover binaries. They share one test binary so that tests waiting for
+//! a cluster run in parallel.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
     clippy::print_stderr,
-    reason = "a test fails by panicking, and a long one says how far it came"
+    reason = "tests fail by panicking, and long tests print their progress"
 )]
 
 mod admission;
 mod adoption;
-mod alone;
-mod charts;
-mod claims;
-mod declared;
-mod earlier;
+mod api_errors;
+mod bundle_settings;
+mod cluster_removal;
+mod cluster_restore;
 mod faults;
-mod generated;
+mod fleet_lifecycle;
+mod generated_values;
 mod getting_started;
+mod git_server;
 mod gitea;
 mod health;
 mod immutable;
-mod killed;
 mod large;
-mod leaving;
+mod ledger_volume;
 mod offline;
 mod order;
-mod public;
+mod private_charts;
+mod public_layouts;
+mod rbac;
 mod readme;
-mod rights;
-mod runs;
 mod scaling;
-mod server;
+mod shared_objects;
 mod soak;
-mod spokes;
-mod trouble;
+mod spoke_crash;
+mod spoke_identity;
+mod unattended;
 mod up;
-mod volume;
