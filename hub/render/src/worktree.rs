@@ -17,12 +17,12 @@ use hub_core::desired::{
     ClusterFacts, Common, Goals, Inputs, Layers, PairContent, Recipe, RenderInput, Rendering, Renderings, Resolved,
     Rules, VariantMeta, Wanted, forbidden, goals, layers, publish, unused, wanted,
 };
+use hub_core::planner::rollout::Candidate;
 use hub_core::source::catalog::{Cache, Catalog, Defect, Guard, full_name, parse_within};
 use hub_core::source::selector::Index;
 use hub_core::source::tree::{Snapshot, is_declaration};
 use hub_core::source::yaml::unknown;
 use hub_core::state::Fleet;
-use hub_core::state::rollout::{self, Candidate};
 use proto_model::bind::{BindError, bind, stamp};
 use proto_model::{Digest, limits};
 use roaring::RoaringBitmap;
@@ -283,7 +283,7 @@ impl Offline {
                 labels: &entry.labels,
                 is_aside: false,
             });
-            let notes = rollout::notes(&policy.spec, &clusters.collect::<Vec<_>>(), maintenance);
+            let notes = hub_core::planner::rollout::notes(&policy.spec, &clusters.collect::<Vec<_>>(), maintenance);
             let own = full_path.strip_prefix(&format!("{}/", self.role.source)).unwrap_or(full_path);
             defects.extend(
                 notes

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use hub_core::state::Fleet;
-use hub_server::log::Replicated;
+use hub_server::storage::state_machine::Replicated;
 use proto_wire::control::StatusRequest;
 
 use crate::commits::clusters;

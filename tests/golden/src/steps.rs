@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use hub_core::desired::publish::Head;
-use hub_core::leader::liveness::Heard;
+use hub_core::planner::Heard;
+use hub_core::planner::rollout::Stand;
 use hub_core::source::catalog::Span;
 use hub_core::state::Refused;
 use hub_core::state::command::{Deed, Order};
-use hub_core::state::rollout::Stand;
 use hub_core::status::{self, BundleView, RolloutView, WaveView};
 
 use crate::case::{Commit, Word};

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, bail};
-use hub_server::dir::Dir;
 use hub_server::identity::authority::Request;
 use hub_server::identity::{Authority, Context, Identity, Name};
+use hub_server::storage::data_dir::Dir;
 use hub_store::SealingKey;
 use proto_model::limits;
 use proto_model::token::JoinToken;

@@ -11,8 +11,8 @@ use proto_model::variant::{BASELINE_APPLY_RULES, Binds, Dependency, OnRemoval};
 use proto_model::{Digest, HealthCheck, Identity, Object, Settings, Variables, Variant, Wishes};
 use serde_json::{Value as Json, json};
 
-use crate::planner::guard::Identities;
 use crate::source::kind_scope;
+use crate::state::Identities;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VariantMeta {

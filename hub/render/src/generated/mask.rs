@@ -51,7 +51,8 @@ pub(crate) fn mask(
         }
         hooks::set(&mut object.node, &["metadata", "annotations"], GENERATED, TEMPLATE);
         if !current.is_checksum() {
-            let expiry = if is_beside_certificate { "; certificates are not renewed, see docs/guides/helm.md" } else { "" };
+            let expiry =
+                if is_beside_certificate { "; certificates are not renewed, see docs/guides/helm.md" } else { "" };
             let message =
                 format!("{} has generated values, which each cluster gets once and keeps{expiry}", object.words());
             notes.insert(current.object, object.defect([], message).as_note());

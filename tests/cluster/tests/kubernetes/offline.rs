@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
-use hub_server::dir::Dir;
 use hub_server::identity::authority::Request;
 use hub_server::identity::{Identity, Name};
+use hub_server::storage::data_dir::Dir;
 use hub_store::SealingKey;
 use proto_model::limits;
 use rcgen::{CertificateParams, KeyPair};

@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 
 use hub_core::planner::places;
+use hub_core::planner::rollout::at_least_one;
 use hub_core::source::catalog::Amount;
 use hub_core::state::command::{BundleMoves, Command, Entry};
-use hub_core::state::rollout::{Rollout, State, Step, at_least_one};
+use hub_core::state::rollout::{Rollout, State, Step};
 use hub_core::state::{Bundle, Fleet};
 use roaring::RoaringBitmap;
 

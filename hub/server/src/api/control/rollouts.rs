@@ -1,7 +1,8 @@
 //! Converts rollout views to their protobuf messages.
 
+use hub_core::planner::rollout::Stand;
 use hub_core::source::catalog::spec::OnFailure;
-use hub_core::state::rollout::{Said, Stand, State, title};
+use hub_core::state::rollout::{Said, State, title};
 use hub_core::state::{Failed, Fleet, Past};
 use hub_core::status::{self, RolloutView, WaveView, last_word, word};
 use proto_wire::control::{self, PastRollout, PastWave, Rollout, Wave};
